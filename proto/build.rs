@@ -1,4 +1,5 @@
-//! Compiles the .proto files without `protoc`. protox (pure Rust) parses them, and tonic and pbjson generate code from its descriptors.
+//! Compiles the .proto files without `protoc`. protox (pure Rust) parses them, and tonic and pbjson
+//! generate code from its descriptors.
 
 use prost::Message as _;
 use std::path::{Path, PathBuf};
@@ -59,24 +60,54 @@ const BINARY_ONLY_PREFIXES: &[&str] = &[PEER, "history_record", "record", "snaps
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let files: Vec<PathBuf> = FILES.iter().chain([&PEER]).map(|name| root.join(format!("labkeeper/v1/{name}.proto"))).collect();
+    let files: Vec<PathBuf> = FILES
+        .iter()
+        .chain([&PEER])
+        .map(|name| root.join(format!("labkeeper/v1/{name}.proto")))
+        .collect();
     for file in &files {
         println!("cargo::rerun-if-changed={}", file.display());
     }
     let descriptors = protox::compile(&files, [root])?;
     let encoded = descriptors.encode_to_vec();
-    std::fs::write(Path::new(&std::env::var("OUT_DIR")?).join("descriptors.bin"), &encoded)?;
+    std::fs::write(
+        Path::new(&std::env::var("OUT_DIR")?).join("descriptors.bin"),
+        &encoded,
+    )?;
     let services = descriptors.file.iter().flat_map(|file| &file.service);
-    let methods = services.flat_map(|service| service.method.iter().map(move |method| (service.name(), method)));
-    let calls: Vec<String> =
-        methods.map(|(service, method)| format!("{service} {} {}", method.name(), method.server_streaming())).collect();
-    std::fs::write(Path::new(&std::env::var("OUT_DIR")?).join("calls.rs"), format!("calls!({});", calls.join(",\n")))?;
+    let methods = services.flat_map(|service| {
+        service
+            .method
+            .iter()
+            .map(move |method| (service.name(), method))
+    });
+    let calls: Vec<String> = methods
+        .map(|(service, method)| {
+            format!("{service} {} {}", method.name(), method.server_streaming())
+        })
+        .collect();
+    std::fs::write(
+        Path::new(&std::env::var("OUT_DIR")?).join("calls.rs"),
+        format!("calls!({});", calls.join(",\n")),
+    )?;
 
-    // Only messages that cross HTTP need canonical JSON. Leaving it out for peer and storage messages saves two fifths of the generated
-    // code.
-    let is_binary = |file: &str| BINARY_ONLY_PREFIXES.iter().any(|prefix| file.starts_with(&format!("labkeeper/v1/{prefix}")));
-    let binary = descriptors.file.iter().filter(|file| is_binary(file.name()));
-    let types = binary.flat_map(|file| file.message_type.iter().map(|t| t.name()).chain(file.enum_type.iter().map(|t| t.name())));
+    // Only messages that cross HTTP need canonical JSON. Leaving it out for peer and storage
+    // messages saves two fifths of the generated code.
+    let is_binary = |file: &str| {
+        BINARY_ONLY_PREFIXES
+            .iter()
+            .any(|prefix| file.starts_with(&format!("labkeeper/v1/{prefix}")))
+    };
+    let binary = descriptors
+        .file
+        .iter()
+        .filter(|file| is_binary(file.name()));
+    let types = binary.flat_map(|file| {
+        file.message_type
+            .iter()
+            .map(|t| t.name())
+            .chain(file.enum_type.iter().map(|t| t.name()))
+    });
     let binary: Vec<String> = types.map(|name| format!(".labkeeper.v1.{name}")).collect();
 
     tonic_prost_build::configure()
@@ -86,12 +117,17 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".labkeeper.v1.SnapshotChunk.data")
         .bytes(".labkeeper.v1.WatchOwnedResponse.encoded")
         .bytes(".labkeeper.v1.PullHistoryResponse.records")
-        // prost does not derive these traits for a message with a list of messages, but the released types implement them.
+        // prost does not derive these traits for a message with a list of messages, but the
+        // released types implement them.
         .message_attribute(".labkeeper.v1.ProposeRequest", "#[derive(Eq, Hash)]")
         .message_attribute(".labkeeper.v1.ProposeResponse", "#[derive(Eq, Hash)]")
         .codec_path("crate::codec::SmallBufferCodec")
         .btree_map(".")
         .compile_fds(descriptors)?;
-    pbjson_build::Builder::new().register_descriptors(&encoded)?.btree_map(["."]).exclude(binary).build(&[".labkeeper.v1"])?;
+    pbjson_build::Builder::new()
+        .register_descriptors(&encoded)?
+        .btree_map(["."])
+        .exclude(binary)
+        .build(&[".labkeeper.v1"])?;
     Ok(())
 }

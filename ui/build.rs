@@ -4,8 +4,10 @@
 //!
 //! 1. the folder in `LABKEEPER_UI_DIST`, for packagers who build the UI elsewhere;
 //! 2. `ui/dist`, which `make ui` writes;
-//! 3. a build with npm in `OUT_DIR`, so that plain `cargo run` and `cargo install` include the UI. This downloads the UI's packages;
-//! 4. a placeholder that explains how to build the UI. Cargo then shows a warning, or fails if the feature `require-ui` is set.
+//! 3. a build with npm in `OUT_DIR`, so that plain `cargo run` and `cargo install` include the UI.
+//!    This downloads the UI's packages;
+//! 4. a placeholder that explains how to build the UI. Cargo then shows a warning, or fails if the
+//!    feature `require-ui` is set.
 
 #[path = "embed/pack.rs"]
 mod pack;
@@ -34,7 +36,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         None => build_with_npm(&crate_dir.join(".."), &out.join("sources")),
     };
     if let Err(problem) = &dist {
-        let message = format!("the web UI is not included: {problem}. Install Node 20.19 or later with npm, and run `make ui`.");
+        let message = format!(
+            "the web UI is not included: {problem}. Install Node 20.19 or later with npm, and run `make ui`."
+        );
         if env::var_os("CARGO_FEATURE_REQUIRE_UI").is_some() {
             return Err(message.into());
         }
@@ -47,16 +51,22 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 fn prebuilt(dist: PathBuf) -> Result<PathBuf, String> {
     println!("cargo::rerun-if-changed={}", dist.display());
-    if dist.join("index.html").is_file() { Ok(dist) } else { Err(format!("{} has no index.html", dist.display())) }
+    if dist.join("index.html").is_file() {
+        Ok(dist)
+    } else {
+        Err(format!("{} has no index.html", dist.display()))
+    }
 }
 
-/// Builds a copy of the sources in `build_dir`, because a build script must not write to the source tree.
+/// Builds a copy of the sources in `build_dir`, because a build script must not write to the source
+/// tree.
 fn build_with_npm(repository: &Path, build_dir: &Path) -> Result<PathBuf, String> {
     // The folder may not exist yet.
     let _ = fs::remove_dir_all(build_dir);
     for source in SOURCES {
         println!("cargo::rerun-if-changed=../{source}");
-        copy(&repository.join(source), &build_dir.join(source)).map_err(|error| format!("cannot copy {source}: {error}"))?;
+        copy(&repository.join(source), &build_dir.join(source))
+            .map_err(|error| format!("cannot copy {source}: {error}"))?;
     }
     let ui = build_dir.join("ui");
     npm(&ui, &["ci", "--include=dev", "--no-audit", "--no-fund"])?;
@@ -67,13 +77,21 @@ fn build_with_npm(repository: &Path, build_dir: &Path) -> Result<PathBuf, String
 }
 
 fn npm(dir: &Path, args: &[&str]) -> Result<(), String> {
-    let output = Command::new("npm").args(args).current_dir(dir).stdin(Stdio::null()).output();
+    let output = Command::new("npm")
+        .args(args)
+        .current_dir(dir)
+        .stdin(Stdio::null())
+        .output();
     let output = output.map_err(|error| format!("cannot run npm: {error}"))?;
     if output.status.success() {
         return Ok(());
     }
     let errors = String::from_utf8_lossy(&output.stderr);
-    Err(format!("`npm {}` failed: {}", args.join(" "), errors.lines().take(5).collect::<Vec<_>>().join(" ")))
+    Err(format!(
+        "`npm {}` failed: {}",
+        args.join(" "),
+        errors.lines().take(5).collect::<Vec<_>>().join(" ")
+    ))
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {

@@ -1,4 +1,5 @@
-//! Runs the Python scripts for the EPICS comparisons. They communicate over loopback, on reserved ports.
+//! Runs the Python scripts for the EPICS comparisons. They communicate over loopback, on reserved
+//! ports.
 
 use anyhow::{Context as _, ensure};
 use labkeeper_tests::harness::ports::Port;
@@ -21,9 +22,17 @@ impl Python {
     /// Fails if the virtual environment is missing or there are no free ports.
     pub(crate) fn new() -> anyhow::Result<Self> {
         let program = root().join("benches/.venv/bin/python");
-        ensure!(program.exists(), "{} is missing: run scripts/setup-epics.sh", program.display());
-        // A reservation is a UDP socket, and EPICS needs UDP. So keep only the port numbers, and drop the reservations.
-        let ports: Vec<u16> = Port::reserve_range(4)?.iter().map(|port| port.address().port()).collect();
+        ensure!(
+            program.exists(),
+            "{} is missing: run scripts/setup-epics.sh",
+            program.display()
+        );
+        // A reservation is a UDP socket, and EPICS needs UDP. So keep only the port numbers, and
+        // drop the reservations.
+        let ports: Vec<u16> = Port::reserve_range(4)?
+            .iter()
+            .map(|port| port.address().port())
+            .collect();
         let port = |n: usize| ports[n].to_string();
         let loopback = || "127.0.0.1".to_owned();
         let environment = vec![
@@ -39,7 +48,11 @@ impl Python {
             ("EPICS_CA_AUTO_ADDR_LIST", "NO".to_owned()),
             ("EPICS_CAS_INTF_ADDR_LIST", loopback()),
         ];
-        Ok(Self { program, scripts: root().join("benches/python"), environment })
+        Ok(Self {
+            program,
+            scripts: root().join("benches/python"),
+            environment,
+        })
     }
 
     /// Starts a script that runs until the child is dropped.
@@ -48,9 +61,17 @@ impl Python {
     /// Fails if the script cannot be started.
     pub(crate) fn spawn(&self, script: &str, arguments: &[&str]) -> anyhow::Result<Child> {
         let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL"]).arg(&self.program).arg(self.scripts.join(script)).args(arguments);
+        command
+            .args(["--pdeathsig", "KILL"])
+            .arg(&self.program)
+            .arg(self.scripts.join(script))
+            .args(arguments);
         command.envs(self.environment.iter().map(|(key, value)| (key, value)));
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .kill_on_drop(true);
         command.spawn().with_context(|| script.to_owned())
     }
 
@@ -60,9 +81,23 @@ impl Python {
     /// Fails if the script fails.
     pub(crate) async fn run(&self, script: &str, arguments: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new(&self.program);
-        command.arg(self.scripts.join(script)).args(arguments).kill_on_drop(true);
-        let output = command.envs(self.environment.iter().map(|(key, value)| (key, value))).output().await?;
-        ensure!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(String::from_utf8(output.stdout)?.lines().last().context("the script printed no results")?.to_owned())
+        command
+            .arg(self.scripts.join(script))
+            .args(arguments)
+            .kill_on_drop(true);
+        let output = command
+            .envs(self.environment.iter().map(|(key, value)| (key, value)))
+            .output()
+            .await?;
+        ensure!(
+            output.status.success(),
+            "{script}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(String::from_utf8(output.stdout)?
+            .lines()
+            .last()
+            .context("the script printed no results")?
+            .to_owned())
     }
 }

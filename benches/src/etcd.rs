@@ -1,4 +1,5 @@
-//! Runs three nodes of Debian's etcd. Every put is on the disks of a majority before it is acknowledged.
+//! Runs three nodes of Debian's etcd. Every put is on the disks of a majority before it is
+//! acknowledged.
 
 mod generated {
     #![allow(clippy::all, missing_docs, unreachable_pub, reason = "generated code")]
@@ -21,15 +22,24 @@ use tonic::transport::{Channel, Endpoint};
 
 /// Returns the version of the installed etcd.
 pub(crate) fn version() -> anyhow::Result<String> {
-    let output = std::process::Command::new("etcd").arg("--version").output().context("starting etcd (package etcd-server)")?;
+    let output = std::process::Command::new("etcd")
+        .arg("--version")
+        .output()
+        .context("starting etcd (package etcd-server)")?;
     // The first line is "etcd Version: 3.4.23".
-    Ok(String::from_utf8(output.stdout)?.split_whitespace().nth(2).context("etcd printed no version")?.to_owned())
+    Ok(String::from_utf8(output.stdout)?
+        .split_whitespace()
+        .nth(2)
+        .context("etcd printed no version")?
+        .to_owned())
 }
 
 /// Returns the sentences that tell a reader which etcd was measured.
 pub(crate) fn version_note(version: &str) -> String {
     if version.starts_with("3.4.") {
-        format!("The peer is etcd 3.4 ({version}), which Debian 12 ships. Newer versions were not measured.")
+        format!(
+            "The peer is etcd 3.4 ({version}), which Debian 12 ships. Newer versions were not measured."
+        )
     } else {
         format!("The peer is etcd {version}. Other versions were not measured.")
     }
@@ -70,11 +80,23 @@ impl Etcd {
     pub(crate) async fn start(dir: &Path, flags: &[&str]) -> anyhow::Result<Self> {
         std::fs::create_dir_all(dir)?;
         let port = Port::reserve;
-        let member = || anyhow::Ok(Member { client: port()?, peer: port()?, args: Vec::new(), log: PathBuf::new(), process: None });
+        let member = || {
+            anyhow::Ok(Member {
+                client: port()?,
+                peer: port()?,
+                args: Vec::new(),
+                log: PathBuf::new(),
+                process: None,
+            })
+        };
         let mut members = vec![member()?, member()?, member()?];
         let url = |port: &Port| format!("http://{}", port.address());
-        let initial_cluster =
-            members.iter().enumerate().map(|(n, member)| format!("e{n}={}", url(&member.peer))).collect::<Vec<_>>().join(",");
+        let initial_cluster = members
+            .iter()
+            .enumerate()
+            .map(|(n, member)| format!("e{n}={}", url(&member.peer)))
+            .collect::<Vec<_>>()
+            .join(",");
         for (n, member) in members.iter_mut().enumerate() {
             let data = dir.join(format!("etcd-{n}")).display().to_string();
             let name = format!("e{n}");
@@ -91,11 +113,20 @@ impl Etcd {
                 ["--logger", "zap"],
                 ["--log-level", "error"],
             ];
-            member.args = args.as_flattened().iter().chain(flags).map(|arg| (*arg).to_owned()).collect();
+            member.args = args
+                .as_flattened()
+                .iter()
+                .chain(flags)
+                .map(|arg| (*arg).to_owned())
+                .collect();
             member.log = dir.join(format!("etcd-{n}.log"));
             member.start()?;
         }
-        let mut etcd = Self { version: String::new(), members, leader: 0 };
+        let mut etcd = Self {
+            version: String::new(),
+            members,
+            leader: 0,
+        };
         etcd.wait_settled().await?;
         etcd.version = etcd.status(0).await?.version;
         Ok(etcd)
@@ -118,11 +149,15 @@ impl Etcd {
         let process = &mut self.members[self.leader].process;
         match fault {
             Fault::Kill => process.take().context("the leader is not running")?.kill9(),
-            Fault::Freeze => process.as_ref().context("the leader is not running")?.signal(Signal::STOP),
+            Fault::Freeze => process
+                .as_ref()
+                .context("the leader is not running")?
+                .signal(Signal::STOP),
         }
     }
 
-    /// Restarts or resumes the member that [`Etcd::fail_leader`] has hit, and waits until the cluster has settled.
+    /// Restarts or resumes the member that [`Etcd::fail_leader`] has hit, and waits until the
+    /// cluster has settled.
     ///
     /// # Errors
     /// Fails on timeout.
@@ -139,7 +174,10 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if the leader does not respond.
-    pub(crate) async fn connect_to_leader(&self, count: usize) -> anyhow::Result<Vec<KvClient<Channel>>> {
+    pub(crate) async fn connect_to_leader(
+        &self,
+        count: usize,
+    ) -> anyhow::Result<Vec<KvClient<Channel>>> {
         self.connect(&[self.leader], count).await
     }
 
@@ -147,8 +185,13 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if a follower does not respond.
-    pub(crate) async fn connect_to_followers(&self, count: usize) -> anyhow::Result<Vec<KvClient<Channel>>> {
-        let followers: Vec<usize> = (0..self.members.len()).filter(|n| *n != self.leader).collect();
+    pub(crate) async fn connect_to_followers(
+        &self,
+        count: usize,
+    ) -> anyhow::Result<Vec<KvClient<Channel>>> {
+        let followers: Vec<usize> = (0..self.members.len())
+            .filter(|n| *n != self.leader)
+            .collect();
         self.connect(&followers, count).await
     }
 
@@ -157,16 +200,28 @@ impl Etcd {
     /// # Errors
     /// Fails if a member does not respond, or lacks the metric.
     pub(crate) async fn metric_sum(&self, name: &str) -> anyhow::Result<f64> {
-        let http = reqwest::Client::builder().no_proxy().timeout(wait::SOON).build()?;
+        let http = reqwest::Client::builder()
+            .no_proxy()
+            .timeout(wait::SOON)
+            .build()?;
         let mut sum = 0.0;
         for member in &self.members {
-            let metrics = http.get(format!("http://{}/metrics", member.client.address())).send().await?.text().await?;
+            let metrics = http
+                .get(format!("http://{}/metrics", member.client.address()))
+                .send()
+                .await?
+                .text()
+                .await?;
             sum += crate::counters::find(&metrics, name)?;
         }
         Ok(sum)
     }
 
-    async fn connect(&self, members: &[usize], count: usize) -> anyhow::Result<Vec<KvClient<Channel>>> {
+    async fn connect(
+        &self,
+        members: &[usize],
+        count: usize,
+    ) -> anyhow::Result<Vec<KvClient<Channel>>> {
         let mut clients = Vec::new();
         for n in members.iter().cycle().take(count.max(members.len())) {
             clients.push(KvClient::new(self.endpoint(*n)?.connect().await?));
@@ -175,7 +230,10 @@ impl Etcd {
     }
 
     fn endpoint(&self, n: usize) -> anyhow::Result<Endpoint> {
-        Ok(Endpoint::from_shared(format!("http://{}", self.members[n].client.address()))?.tcp_nodelay(true))
+        Ok(
+            Endpoint::from_shared(format!("http://{}", self.members[n].client.address()))?
+                .tcp_nodelay(true),
+        )
     }
 
     async fn status(&self, n: usize) -> anyhow::Result<generated::StatusResponse> {
@@ -189,9 +247,15 @@ impl Etcd {
         for n in 0..self.members.len() {
             let status = self.status(n).await?;
             leaders.insert(status.leader);
-            found = found.or((status.header.context("the status has no header")?.member_id == status.leader).then_some(n));
+            found = found.or(
+                (status.header.context("the status has no header")?.member_id == status.leader)
+                    .then_some(n),
+            );
         }
-        ensure!(leaders.len() == 1, "the members report different leaders: {leaders:?}");
+        ensure!(
+            leaders.len() == 1,
+            "the members report different leaders: {leaders:?}"
+        );
         found.context("no member reports itself as leader")
     }
 }

@@ -1,4 +1,5 @@
-//! Runs the demo lab with the fast timing preset and without faults. Every takeover, lost lease and election in that time is a false one.
+//! Runs the demo lab with the fast timing preset and without faults. Every takeover, lost lease and
+//! election in that time is a false one.
 
 use crate::{fast_timing, host_info};
 use labkeeper_proto::v1::{GetClusterStatusResponse, GrantCause};
@@ -8,8 +9,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// The interval between two status requests, which go to the nodes in turn. A status lists the latest twenty grants, which is more than
-/// three segments can have in this time.
+/// The interval between two status requests, which go to the nodes in turn. A status lists the
+/// latest twenty grants, which is more than three segments can have in this time.
 const STATUS_INTERVAL: Duration = Duration::from_millis(500);
 
 const INTRO: &str = "\
@@ -46,26 +47,55 @@ struct Observations {
 impl Observations {
     fn add(&mut self, status: GetClusterStatusResponse) {
         self.term = self.term.max(status.term);
-        self.sessions.extend(status.nodes.iter().filter_map(|node| node.session).map(|session| session.id));
-        let grants = status.takeovers.into_iter().filter(|grant| grant.cause() != GrantCause::HomeReturn);
-        self.grants.extend(grants.map(|grant| (grant.segment, grant.epoch)));
+        self.sessions.extend(
+            status
+                .nodes
+                .iter()
+                .filter_map(|node| node.session)
+                .map(|session| session.id),
+        );
+        let grants = status
+            .takeovers
+            .into_iter()
+            .filter(|grant| grant.cause() != GrantCause::HomeReturn);
+        self.grants
+            .extend(grants.map(|grant| (grant.segment, grant.epoch)));
     }
 
-    /// Returns the numbers of takeovers, new sessions and elections since `start`, which is an earlier copy of these observations.
+    /// Returns the numbers of takeovers, new sessions and elections since `start`, which is an
+    /// earlier copy of these observations.
     fn since(&self, start: &Self) -> (usize, usize, u64) {
-        (self.grants.len() - start.grants.len(), self.sessions.len() - start.sessions.len(), self.term - start.term)
+        (
+            self.grants.len() - start.grants.len(),
+            self.sessions.len() - start.sessions.len(),
+            self.term - start.term,
+        )
     }
 }
 
 /// Runs the measurement, prints the report, and writes it to a file if requested.
 ///
 /// # Errors
-/// Fails if the site does not start, a node does not respond, or the site is not healthy at the end.
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints a report, and its progress")]
+/// Fails if the site does not start, a node does not respond, or the site is not healthy at the
+/// end.
+#[expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a program that prints a report, and its progress"
+)]
 pub(crate) async fn run(arguments: &FalseTakeoversArgs) -> anyhow::Result<()> {
-    let cluster = Setup::new(3, Lab::demo()?).with_node_toml(fast_timing::NODE_TOML).in_dir(arguments.disk.canonicalize()?).start().await?;
+    let cluster = Setup::new(3, Lab::demo()?)
+        .with_node_toml(fast_timing::NODE_TOML)
+        .in_dir(arguments.disk.canonicalize()?)
+        .start()
+        .await?;
     let mut observed = Observations::default();
-    observed.add(cluster.nodes[cluster.leader().await?].client.status().await?);
+    observed.add(
+        cluster.nodes[cluster.leader().await?]
+            .client
+            .status()
+            .await?,
+    );
     let start = observed.clone();
     let started = Instant::now();
     while started.elapsed() < Duration::from_secs(60) * arguments.minutes {
@@ -76,7 +106,10 @@ pub(crate) async fn run(arguments: &FalseTakeoversArgs) -> anyhow::Result<()> {
             let counts = observed.since(&start);
             if counts != before {
                 let load = host_info::load_average();
-                eprintln!("after {:.0?}, at a load of {load}: (takeovers, new sessions, elections) = {counts:?}", started.elapsed());
+                eprintln!(
+                    "after {:.0?}, at a load of {load}: (takeovers, new sessions, elections) = {counts:?}",
+                    started.elapsed()
+                );
             }
         }
     }
@@ -107,14 +140,33 @@ mod tests {
     use labkeeper_proto::v1::{NodeStatus, SessionStatus, TakeoverStatus};
 
     fn status(term: u64, session: u64, grants: &[(u64, GrantCause)]) -> GetClusterStatusResponse {
-        let node = NodeStatus { session: Some(SessionStatus { id: session, ..SessionStatus::default() }), ..NodeStatus::default() };
-        let takeovers = grants.iter().map(|&(epoch, cause)| TakeoverStatus { epoch, cause: cause.into(), ..TakeoverStatus::default() });
-        GetClusterStatusResponse { term, nodes: vec![node], takeovers: takeovers.collect(), ..GetClusterStatusResponse::default() }
+        let node = NodeStatus {
+            session: Some(SessionStatus {
+                id: session,
+                ..SessionStatus::default()
+            }),
+            ..NodeStatus::default()
+        };
+        let takeovers = grants.iter().map(|&(epoch, cause)| TakeoverStatus {
+            epoch,
+            cause: cause.into(),
+            ..TakeoverStatus::default()
+        });
+        GetClusterStatusResponse {
+            term,
+            nodes: vec![node],
+            takeovers: takeovers.collect(),
+            ..GetClusterStatusResponse::default()
+        }
     }
 
     #[test]
     fn each_event_after_the_start_counts_once() {
-        let grants = [(1, GrantCause::First), (2, GrantCause::SessionExpired), (3, GrantCause::HomeReturn)];
+        let grants = [
+            (1, GrantCause::First),
+            (2, GrantCause::SessionExpired),
+            (3, GrantCause::HomeReturn),
+        ];
         let mut observed = Observations::default();
         observed.add(status(1, 7, &grants[..1]));
         let start = observed.clone();

@@ -1,5 +1,5 @@
-//! Measures the cost of sending 10,000 values that change ten times a second to 1, 10 and 50 subscribers, compared with NATS and an EPICS
-//! server.
+//! Measures the cost of sending 10,000 values that change ten times a second to 1, 10 and 50
+//! subscribers, compared with NATS and an EPICS server.
 //!
 //! ```text
 //!   device ─► node ─┬─ WatchTags ───► gRPC clients: value, time and quality of each tag, by name or in columns
@@ -9,8 +9,8 @@
 //!   p4p server, an array of numbers ─► monitors
 //! ```
 //!
-//! The subscribers decode only as much as they need to count values, so that fifty of them and the server fit on two cores. The benchmark
-//! measures the server's own CPU time.
+//! The subscribers decode only as much as they need to count values, so that fifty of them and the
+//! server fit on two cores. The benchmark measures the server's own CPU time.
 
 mod epics;
 mod grpc_clients;
@@ -49,17 +49,29 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Fails if a system does not start.
 #[expect(clippy::print_stdout, reason = "a program that prints a report")]
 pub(crate) async fn run(arguments: &FanoutArgs) -> anyhow::Result<()> {
-    let dir = tempfile::Builder::new().prefix("labkeeper-bench-").tempdir_in(arguments.disk.canonicalize()?)?;
+    let dir = tempfile::Builder::new()
+        .prefix("labkeeper-bench-")
+        .tempdir_in(arguments.disk.canonicalize()?)?;
     let duration = Duration::from_secs_f64(arguments.seconds);
     let mut report = report_intro(arguments);
     measure_labkeeper(dir.path(), duration, &mut report).await?;
-    for (name, is_batched) in [("NATS, one message per value", false), ("NATS, one message for all values", true)] {
+    for (name, is_batched) in [
+        ("NATS, one message per value", false),
+        ("NATS, one message for all values", true),
+    ] {
         let (broker, url) = nats::start(dir.path()).await?;
         let server = broker.id().context("nats-server is not running")?;
         let _publisher = AbortOnDropHandle::new(tokio::spawn(nats::publish(url, is_batched)));
         let mut rows = Rows::new(name);
         for count in SUBSCRIBERS {
-            rows.add(count, measure(server, count, duration, |tally| nats::subscribe(url, is_batched, tally)).await?, &mut report);
+            rows.add(
+                count,
+                measure(server, count, duration, |tally| {
+                    nats::subscribe(url, is_batched, tally)
+                })
+                .await?,
+                &mut report,
+            );
         }
     }
     let mut rows = Rows::new("EPICS PVAccess (p4p), one array of numbers");
@@ -75,39 +87,84 @@ pub(crate) async fn run(arguments: &FanoutArgs) -> anyhow::Result<()> {
 }
 
 /// Measures gRPC clients and web UI clients against one Labkeeper node.
-async fn measure_labkeeper(dir: &Path, duration: Duration, report: &mut String) -> anyhow::Result<()> {
+async fn measure_labkeeper(
+    dir: &Path,
+    duration: Duration,
+    report: &mut String,
+) -> anyhow::Result<()> {
     let mut tags = String::new();
     for tag in 0..TAGS {
-        writeln!(tags, "value-{tag:04} = {{ register = \"holding:0\", type = \"u32\", record = false }}")?;
+        writeln!(
+            tags,
+            "value-{tag:04} = {{ register = \"holding:0\", type = \"u32\", record = false }}"
+        )?;
     }
-    let lab = Lab::empty().segment("hall", "lab-a").device("hall", "rack", "bank", &tags)?;
+    let lab = Lab::empty()
+        .segment("hall", "lab-a")
+        .device("hall", "rack", "bank", &tags)?;
     let device = *lab.devices().first().context("a device")?;
-    let mut cluster = Setup::new(1, lab).with_default_lease().in_dir(dir.to_path_buf()).start().await?;
+    let mut cluster = Setup::new(1, lab)
+        .with_default_lease()
+        .in_dir(dir.to_path_buf())
+        .start()
+        .await?;
     let _writer = AbortOnDropHandle::new(tokio::spawn(keep_changing_register(device)));
     let server = cluster.nodes[0].process()?.id();
     let ownership = cluster.owner_and_epoch("hall").await?;
-    let (grpc, live) = (cluster.nodes[0].grpc.address(), cluster.nodes[0].client.url("/api/v1/live").replace("http://", "ws://"));
+    let (grpc, live) = (
+        cluster.nodes[0].grpc.address(),
+        cluster.nodes[0]
+            .client
+            .url("/api/v1/live")
+            .replace("http://", "ws://"),
+    );
     let mut rows = Rows::new("Labkeeper, gRPC clients (`WatchTags`), in columns");
     for count in SUBSCRIBERS {
-        rows.add(count, measure(server, count, duration, |tally| grpc_clients::in_columns(grpc, tally)).await?, report);
+        rows.add(
+            count,
+            measure(server, count, duration, |tally| {
+                grpc_clients::in_columns(grpc, tally)
+            })
+            .await?,
+            report,
+        );
     }
     let mut rows = Rows::new("Labkeeper, gRPC clients (`WatchTags`), by name");
     for count in SUBSCRIBERS {
-        rows.add(count, measure(server, count, duration, |tally| grpc_clients::by_name(grpc, tally)).await?, report);
+        rows.add(
+            count,
+            measure(server, count, duration, |tally| {
+                grpc_clients::by_name(grpc, tally)
+            })
+            .await?,
+            report,
+        );
     }
     let mut rows = Rows::new("Labkeeper, web UI clients (live socket)");
     for count in SUBSCRIBERS {
-        rows.add(count, measure(server, count, duration, |tally| web_clients::subscribe(live.clone(), tally)).await?, report);
+        rows.add(
+            count,
+            measure(server, count, duration, |tally| {
+                web_clients::subscribe(live.clone(), tally)
+            })
+            .await?,
+            report,
+        );
     }
     // Subscribers must not cause an owner to lose its lease.
-    ensure!(cluster.owner_and_epoch("hall").await? == ownership, "the segment changed its owner or epoch during the benchmark");
+    ensure!(
+        cluster.owner_and_epoch("hall").await? == ownership,
+        "the segment changed its owner or epoch during the benchmark"
+    );
     Cluster::finish(cluster)
 }
 
-/// Writes the register that all tags read, more often than it is polled, so that each poll finds a new value.
+/// Writes the register that all tags read, more often than it is polled, so that each poll finds a
+/// new value.
 async fn keep_changing_register(device: SocketAddr) -> anyhow::Result<()> {
     for value in 0u32.. {
-        let [high, low] = [value >> 16, value & 0xffff].map(|word| u16::try_from(word).unwrap_or_default());
+        let [high, low] =
+            [value >> 16, value & 0xffff].map(|word| u16::try_from(word).unwrap_or_default());
         Plant::write_directly(device, 0, &[high, low]).await?;
         sleep(Duration::from_secs(1) / RATE_HZ / 3).await;
     }
@@ -118,7 +175,8 @@ async fn keep_changing_register(device: SocketAddr) -> anyhow::Result<()> {
 #[derive(Default)]
 struct Tally {
     samples: AtomicU64,
-    /// The latencies from reading or publishing a value to its arrival at a subscriber. One value is measured in each received chunk.
+    /// The latencies from reading or publishing a value to its arrival at a subscriber. One value
+    /// is measured in each received chunk.
     latencies: Mutex<Distribution>,
 }
 
@@ -130,13 +188,17 @@ impl Tally {
     fn add_latency(&self, since_unix_ns: i64) {
         let latency = unix_ns().saturating_sub(since_unix_ns);
         if let Ok(mut latencies) = self.latencies.lock() {
-            latencies.add(Duration::from_nanos(u64::try_from(latency).unwrap_or_default()));
+            latencies.add(Duration::from_nanos(
+                u64::try_from(latency).unwrap_or_default(),
+            ));
         }
     }
 }
 
 fn unix_ns() -> i64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let now = std::time::SystemTime::now()
+        .duration_since(std::time::UNIX_EPOCH)
+        .unwrap_or_default();
     i64::try_from(now.as_nanos()).unwrap_or(i64::MAX)
 }
 
@@ -151,7 +213,12 @@ struct FanoutResult {
 }
 
 /// Starts `count` subscribers, and measures once they have settled.
-async fn measure<F>(server: u32, count: usize, duration: Duration, subscribe: impl Fn(Arc<Tally>) -> F) -> anyhow::Result<FanoutResult>
+async fn measure<F>(
+    server: u32,
+    count: usize,
+    duration: Duration,
+    subscribe: impl Fn(Arc<Tally>) -> F,
+) -> anyhow::Result<FanoutResult>
 where
     F: Future<Output = anyhow::Result<()>> + Send + 'static,
 {
@@ -170,9 +237,17 @@ where
     let samples = tally.samples.load(Ordering::Relaxed) - before;
     let seconds = started.elapsed().as_secs_f64();
     // A broker may disconnect a slow subscriber. That shows up as a lower delivered fraction.
-    ensure!(count == 0 || samples > 0, "no subscriber received any values: {:?}", subscribers.try_join_next());
+    ensure!(
+        count == 0 || samples > 0,
+        "no subscriber received any values: {:?}",
+        subscribers.try_join_next()
+    );
     let expected = (count * TAGS) as f64 * f64::from(RATE_HZ) * seconds;
-    let latencies = tally.latencies.lock().map(|latencies| latencies.clone()).unwrap_or_default();
+    let latencies = tally
+        .latencies
+        .lock()
+        .map(|latencies| latencies.clone())
+        .unwrap_or_default();
     Ok(FanoutResult {
         cores: used.as_secs_f64() / seconds,
         delivered: samples as f64 / expected,
@@ -189,12 +264,20 @@ struct Rows {
 
 impl Rows {
     const fn new(name: &'static str) -> Self {
-        Self { name, baseline_cores: 0.0 }
+        Self {
+            name,
+            baseline_cores: 0.0,
+        }
     }
 
     #[expect(clippy::print_stderr, reason = "progress")]
     fn add(&mut self, count: usize, result: FanoutResult, report: &mut String) {
-        let FanoutResult { cores, delivered, p50, p99 } = result;
+        let FanoutResult {
+            cores,
+            delivered,
+            p50,
+            p99,
+        } = result;
         eprintln!("{}: {count} subscribers: {cores:.3} cores", self.name);
         if count == 0 {
             self.baseline_cores = cores;

@@ -12,7 +12,13 @@ stall = "50ms"
 guard = "150ms"
 "#;
 
-/// Returns the preset's keys and values as Markdown, so that a report states the settings that were measured.
+/// Returns the preset's keys and values as Markdown, so that a report states the settings that were
+/// measured.
 pub(crate) fn describe() -> String {
-    NODE_TOML.lines().filter(|line| line.contains('=')).map(|line| format!("`{line}`")).collect::<Vec<_>>().join(", ")
+    NODE_TOML
+        .lines()
+        .filter(|line| line.contains('='))
+        .map(|line| format!("`{line}`"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }

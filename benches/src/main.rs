@@ -1,4 +1,5 @@
-//! Benchmarks that compare Labkeeper with similar systems. All systems run on the same host and disk, in the same run, taking turns.
+//! Benchmarks that compare Labkeeper with similar systems. All systems run on the same host and
+//! disk, in the same run, taking turns.
 //!
 //! The subcommands of `labkeeper-bench` include:
 //! - `setpoints`: committed setpoints and linearizable reads per second, compared with etcd.
@@ -17,7 +18,8 @@
 //! - `closed`: a site with authentication, compared with one without.
 //! - `supervision`: a supervised child, compared with Erlang/OTP.
 //!
-//! The results are informational, and no test asserts them. Run the benchmarks with `make bench`, which first makes an optimised build.
+//! The results are informational, and no test asserts them. Run the benchmarks with `make bench`,
+//! which first makes an optimised build.
 
 mod alarms;
 mod auth;
@@ -56,11 +58,13 @@ use std::time::Duration;
 enum Arguments {
     /// Measure committed setpoints and linearizable reads per second, compared with etcd
     Setpoints(SetpointsArgs),
-    /// Measure the log entries, stalls, CPU time and allocations of requests, and the memory of tags, commands and snapshots
+    /// Measure the log entries, stalls, CPU time and allocations of requests, and the memory of
+    /// tags, commands and snapshots
     Costs(costs::CostsArgs),
     /// Measure the outage after the leader or an owner is killed or frozen, compared with etcd
     Failover(FailoverArgs),
-    /// Count the takeovers and elections of a site without faults, with the fast timing preset and the demo's load
+    /// Count the takeovers and elections of a site without faults, with the fast timing preset and
+    /// the demo's load
     FalseTakeovers(false_takeovers::FalseTakeoversArgs),
     /// Measure the latency of one register write, compared with EPICS and a direct Modbus write
     Writes(WritesArgs),
@@ -70,7 +74,8 @@ enum Arguments {
     Backup(backup::BackupArgs),
     /// Measure the cost of sending live values to many subscribers, compared with NATS and EPICS
     Fanout(FanoutArgs),
-    /// Measure ingest rate, size and query time for one day of samples, compared with VictoriaMetrics, InfluxDB and DuckDB
+    /// Measure ingest rate, size and query time for one day of samples, compared with
+    /// VictoriaMetrics, InfluxDB and DuckDB
     Day(DayArgs),
     /// Measure a history query over one week, compared with DuckDB
     History(HistoryArgs),

@@ -1,5 +1,6 @@
-//! Measures how history recording affects device control. Three nodes poll the same lab, first with no recording. Then they record
-//! everything while old data is imported, which each node replicates, flushes and merges.
+//! Measures how history recording affects device control. Three nodes poll the same lab, first with
+//! no recording. Then they record everything while old data is imported, which each node
+//! replicates, flushes and merges.
 //!
 //! ```text
 //!   clocks ─► 20,000 readings per second ─► nodes ─┬─ commits, leases, takeovers
@@ -42,14 +43,23 @@ struct RecordingResults {
 ///
 /// # Errors
 /// Fails if a cluster does not start or a request fails.
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints a report, and its progress")]
+#[expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a program that prints a report, and its progress"
+)]
 pub(crate) async fn run(arguments: &RecordingArgs) -> anyhow::Result<()> {
-    let dir = tempfile::Builder::new().prefix("labkeeper-bench-").tempdir_in(arguments.disk.canonicalize()?)?;
+    let dir = tempfile::Builder::new()
+        .prefix("labkeeper-bench-")
+        .tempdir_in(arguments.disk.canonicalize()?)?;
     let mut results = [RecordingResults::default(), RecordingResults::default()];
     for round in 1..=arguments.rounds {
         for (is_recording, results) in [false, true].into_iter().zip(&mut results) {
             measure_cluster(dir.path(), is_recording, arguments.deaths, results).await?;
-            eprintln!("round {round}, recording {is_recording}: commits {}, takeovers {}", results.commits, results.takeovers);
+            eprintln!(
+                "round {round}, recording {is_recording}: commits {}, takeovers {}",
+                results.commits, results.takeovers
+            );
         }
     }
     let report = report(&results, arguments, host_info::flush_time(dir.path())?);
@@ -61,29 +71,54 @@ pub(crate) async fn run(arguments: &RecordingArgs) -> anyhow::Result<()> {
 }
 
 /// Starts a new cluster and measures it.
-async fn measure_cluster(dir: &Path, is_recording: bool, kills: usize, results: &mut RecordingResults) -> anyhow::Result<()> {
+async fn measure_cluster(
+    dir: &Path,
+    is_recording: bool,
+    kills: usize,
+    results: &mut RecordingResults,
+) -> anyhow::Result<()> {
     let lab = clock_devices::add_devices(
         Lab::standard()?.with_failback("1s"),
         READINGS_PER_S,
         if is_recording { "" } else { ", record = false" },
     )?;
     let mut cluster = Setup::new(3, lab).in_dir(dir.to_path_buf()).start().await?;
-    let _import = is_recording.then(|| AbortOnDropHandle::new(tokio::spawn(import_old_data(cluster.clients()))));
-    let processes = cluster.nodes.iter_mut().map(|node| Ok(node.process()?.id())).collect::<anyhow::Result<Vec<u32>>>()?;
-    let cpu_time_used = || processes.iter().map(|process| usage::cpu_time(*process)).sum::<anyhow::Result<Duration>>();
+    let _import = is_recording
+        .then(|| AbortOnDropHandle::new(tokio::spawn(import_old_data(cluster.clients()))));
+    let processes = cluster
+        .nodes
+        .iter_mut()
+        .map(|node| Ok(node.process()?.id()))
+        .collect::<anyhow::Result<Vec<u32>>>()?;
+    let cpu_time_used = || {
+        processes
+            .iter()
+            .map(|process| usage::cpu_time(*process))
+            .sum::<anyhow::Result<Duration>>()
+    };
     let started = Instant::now();
     let before = cpu_time_used()?;
-    let (commits, leases) = tokio::try_join!(measure_commits(&cluster, started), sample_leases(&cluster, started))?;
-    results.cores.add((cpu_time_used()?.saturating_sub(before)).div_f64(started.elapsed().as_secs_f64()));
-    commits.into_iter().for_each(|time| results.commits.add(time));
+    let (commits, leases) = tokio::try_join!(
+        measure_commits(&cluster, started),
+        sample_leases(&cluster, started)
+    )?;
+    results
+        .cores
+        .add((cpu_time_used()?.saturating_sub(before)).div_f64(started.elapsed().as_secs_f64()));
+    commits
+        .into_iter()
+        .for_each(|time| results.commits.add(time));
     leases.into_iter().for_each(|left| results.leases.add(left));
     for kill in 0..kills {
-        results.takeovers.add(measure_owner_loss(&mut cluster, Fault::Kill, kill, false).await?);
+        results
+            .takeovers
+            .add(measure_owner_loss(&mut cluster, Fault::Kill, kill, false).await?);
     }
     cluster.finish()
 }
 
-/// Imports old data indefinitely, one day after another. Each request goes to the next node, so the import continues when a node is killed.
+/// Imports old data indefinitely, one day after another. Each request goes to the next node, so the
+/// import continues when a node is killed.
 async fn import_old_data(nodes: Vec<Client>) -> anyhow::Result<()> {
     let today = now_ms()? / DAY_MS;
     let mut ticks = interval(Duration::from_secs(1));
@@ -95,7 +130,10 @@ async fn import_old_data(nodes: Vec<Client>) -> anyhow::Result<()> {
         let request = random_samples("vacuum/bank-vacuum/s01", day * DAY_MS, message);
         let node = &nodes[usize::try_from(n)? % nodes.len()];
         // A request to a killed node fails, and the next node accepts the next one.
-        if let Ok(response) = HistoryServiceClient::new(node.channel()).ingest_history(futures::stream::iter([request])).await {
+        if let Ok(response) = HistoryServiceClient::new(node.channel())
+            .ingest_history(futures::stream::iter([request]))
+            .await
+        {
             let _ = response.into_inner().message().await;
         }
     }
@@ -110,7 +148,9 @@ async fn measure_commits(cluster: &Cluster, started: Instant) -> anyhow::Result<
         if started.elapsed() >= OBSERVATION_TIME {
             break;
         }
-        times.push(until_committed(&leader, "furnace/bank-furnace/s07", value, Instant::now()).await?);
+        times.push(
+            until_committed(&leader, "furnace/bank-furnace/s07", value, Instant::now()).await?,
+        );
         sleep(Duration::from_millis(5)).await;
     }
     Ok(times)
@@ -127,7 +167,11 @@ async fn sample_leases(cluster: &Cluster, started: Instant) -> anyhow::Result<Ve
                 .into_iter()
                 .find(|candidate| candidate.name == segment && candidate.owner == node.name)
                 .context("a segment is not at its home node")?;
-            remaining.push(Duration::from_millis(segment.lease_remaining_ms.context("the owner has no lease")?));
+            remaining.push(Duration::from_millis(
+                segment
+                    .lease_remaining_ms
+                    .context("the owner has no lease")?,
+            ));
         }
         sleep(Duration::from_millis(50)).await;
     }
@@ -148,11 +192,22 @@ fn report(results: &[RecordingResults; 2], arguments: &RecordingArgs, flush: Dur
         cores(with_recording),
     );
     for (name, select) in [
-        ("commit latency of a setpoint", (|results| &results.commits) as fn(&RecordingResults) -> &Distribution),
-        ("time remaining on an owner's lease", |results| &results.leases),
-        ("owner killed, until its successor has written a setpoint and read it back", |results| &results.takeovers),
+        (
+            "commit latency of a setpoint",
+            (|results| &results.commits) as fn(&RecordingResults) -> &Distribution,
+        ),
+        ("time remaining on an owner's lease", |results| {
+            &results.leases
+        }),
+        (
+            "owner killed, until its successor has written a setpoint and read it back",
+            |results| &results.takeovers,
+        ),
     ] {
-        for (results, label) in [(without_recording, "without recording"), (with_recording, "with recording")] {
+        for (results, label) in [
+            (without_recording, "without recording"),
+            (with_recording, "with recording"),
+        ] {
             // Writing into a String cannot fail.
             let _ = writeln!(text, "| {name}: {label} {}", select(results).row());
         }

@@ -1,4 +1,5 @@
-//! Formats the setpoint benchmark as a Markdown section: medians, ratios with their range, and the details needed to reproduce them.
+//! Formats the setpoint benchmark as a Markdown section: medians, ratios with their range, and the
+//! details needed to reproduce them.
 
 use crate::SetpointsArgs;
 use crate::load::LoadResult;
@@ -23,7 +24,11 @@ pub(crate) struct Environment {
 
 /// Returns the report section.
 #[must_use]
-pub(crate) fn section(arguments: &SetpointsArgs, results: &Results, environment: &Environment) -> String {
+pub(crate) fn section(
+    arguments: &SetpointsArgs,
+    results: &Results,
+    environment: &Environment,
+) -> String {
     let mut text = String::from(INTRO);
     let _ = write!(
         text,
@@ -42,26 +47,52 @@ pub(crate) fn section(arguments: &SetpointsArgs, results: &Results, environment:
     let comparison = |title: &str, labkeeper: Contestant, etcd: Contestant| {
         let mut table = format!("\n### {title}\n\n{COMPARISON}");
         for clients in &arguments.clients {
-            if let (Some(labkeeper), Some(etcd)) = (results.get(&(*clients, labkeeper)), results.get(&(*clients, etcd))) {
+            if let (Some(labkeeper), Some(etcd)) = (
+                results.get(&(*clients, labkeeper)),
+                results.get(&(*clients, etcd)),
+            ) {
                 table.push_str(&comparison_row(*clients, labkeeper, etcd));
             }
         }
         table
     };
-    text += &comparison("Requests to the leader", Contestant::LabkeeperLeader, Contestant::EtcdLeader);
-    text += &comparison("Requests to the followers", Contestant::LabkeeperFollowers, Contestant::EtcdFollowers);
+    text += &comparison(
+        "Requests to the leader",
+        Contestant::LabkeeperLeader,
+        Contestant::EtcdLeader,
+    );
+    text += &comparison(
+        "Requests to the followers",
+        Contestant::LabkeeperFollowers,
+        Contestant::EtcdFollowers,
+    );
     text.push_str(CONTROLLED_INTRO);
     for clients in &arguments.clients {
         if let Some(controlled) = results.get(&(*clients, Contestant::LabkeeperControlled)) {
             let failed: usize = controlled.iter().map(|round| round.failed).sum();
-            let _ = writeln!(text, "| {clients} | {} | {failed} |", median_cells(controlled));
+            let _ = writeln!(
+                text,
+                "| {clients} | {} | {failed} |",
+                median_cells(controlled)
+            );
         }
     }
     text.push_str(READS_INTRO);
-    text += &comparison("Reads at the leader", Contestant::LabkeeperLeaderReads, Contestant::EtcdLeaderReads);
-    text += &comparison("Reads at the followers", Contestant::LabkeeperFollowerReads, Contestant::EtcdFollowerReads);
+    text += &comparison(
+        "Reads at the leader",
+        Contestant::LabkeeperLeaderReads,
+        Contestant::EtcdLeaderReads,
+    );
+    text += &comparison(
+        "Reads at the followers",
+        Contestant::LabkeeperFollowerReads,
+        Contestant::EtcdFollowerReads,
+    );
     let failed: usize = results.values().flatten().map(|result| result.failed).sum();
-    let _ = write!(text, "\nFailed or rejected writes and reads in all runs: {failed}.\n");
+    let _ = write!(
+        text,
+        "\nFailed or rejected writes and reads in all runs: {failed}.\n"
+    );
     text
 }
 
@@ -101,11 +132,22 @@ device is read. etcd receives `KV.Range`, which is linearizable by default. No c
 
 fn comparison_row(clients: usize, labkeeper: &[LoadResult], etcd: &[LoadResult]) -> String {
     // Compute the ratios per round, so that a disturbance of the host affects both systems.
-    let mut ratios: Vec<f64> = labkeeper.iter().zip(etcd).map(|(a, b)| a.per_s / b.per_s).collect();
+    let mut ratios: Vec<f64> = labkeeper
+        .iter()
+        .zip(etcd)
+        .map(|(a, b)| a.per_s / b.per_s)
+        .collect();
     ratios.sort_by(f64::total_cmp);
-    let (min, max) = (ratios.first().copied().unwrap_or(f64::NAN), ratios.last().copied().unwrap_or(f64::NAN));
+    let (min, max) = (
+        ratios.first().copied().unwrap_or(f64::NAN),
+        ratios.last().copied().unwrap_or(f64::NAN),
+    );
     let median = ratios.get(ratios.len() / 2).copied().unwrap_or(f64::NAN);
-    format!("| {clients} | {} | {} | {median:.2} ({min:.2} to {max:.2}) |\n", median_cells(labkeeper), median_cells(etcd))
+    format!(
+        "| {clients} | {} | {} | {median:.2} ({min:.2} to {max:.2}) |\n",
+        median_cells(labkeeper),
+        median_cells(etcd)
+    )
 }
 
 /// Formats the medians over all rounds: requests per second, p50 and p99.
@@ -114,9 +156,20 @@ fn median_cells(rounds: &[LoadResult]) -> String {
         values.sort_by(f64::total_cmp);
         values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
     };
-    let median_ms = |time: fn(&LoadResult) -> Duration| median(rounds.iter().map(|round| time(round).as_secs_f64() * 1e3).collect());
+    let median_ms = |time: fn(&LoadResult) -> Duration| {
+        median(
+            rounds
+                .iter()
+                .map(|round| time(round).as_secs_f64() * 1e3)
+                .collect(),
+        )
+    };
     let per_s = median(rounds.iter().map(|round| round.per_s).collect());
-    format!("{per_s:.0} | {:.1} / {:.1}", median_ms(|round| round.p50), median_ms(|round| round.p99))
+    format!(
+        "{per_s:.0} | {:.1} / {:.1}",
+        median_ms(|round| round.p50),
+        median_ms(|round| round.p99)
+    )
 }
 
 #[cfg(test)]
@@ -124,13 +177,21 @@ mod tests {
     use super::*;
 
     fn load_result(per_s: f64) -> LoadResult {
-        LoadResult { per_s, p50: Duration::from_millis(1), p99: Duration::from_millis(9), failed: 0 }
+        LoadResult {
+            per_s,
+            p50: Duration::from_millis(1),
+            p99: Duration::from_millis(9),
+            failed: 0,
+        }
     }
 
     #[test]
     fn row_has_medians_and_per_round_ratios() {
         let labkeeper = [load_result(200.0), load_result(100.0), load_result(400.0)];
         let etcd = [load_result(100.0), load_result(100.0), load_result(100.0)];
-        assert_eq!(comparison_row(16, &labkeeper, &etcd), "| 16 | 200 | 1.0 / 9.0 | 100 | 1.0 / 9.0 | 2.00 (1.00 to 4.00) |\n");
+        assert_eq!(
+            comparison_row(16, &labkeeper, &etcd),
+            "| 16 | 200 | 1.0 / 9.0 | 100 | 1.0 / 9.0 | 2.00 (1.00 to 4.00) |\n"
+        );
     }
 }

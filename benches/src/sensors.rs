@@ -1,5 +1,6 @@
-//! Adds simulated sensors to a lab. Every tag changes once a second. No two devices have the same tags, because a node stores equal tag
-//! tables only once, which would understate the memory of a real site.
+//! Adds simulated sensors to a lab. Every tag changes once a second. No two devices have the same
+//! tags, because a node stores equal tag tables only once, which would understate the memory of a
+//! real site.
 
 use labkeeper_tests::Lab;
 use labkeeper_tests::harness::ports::Port;
@@ -14,16 +15,29 @@ const DEVICES_PER_GATEWAY: usize = 20;
 /// # Errors
 /// Fails if there is no free port.
 pub(crate) fn add(mut lab: Lab, segments: &[&str], devices: usize) -> anyhow::Result<Lab> {
-    for (first, segment) in (0..devices).step_by(DEVICES_PER_GATEWAY).zip(segments.iter().cycle()) {
+    for (first, segment) in (0..devices)
+        .step_by(DEVICES_PER_GATEWAY)
+        .zip(segments.iter().cycle())
+    {
         let port = Port::reserve()?;
         let mut text = String::new();
         for (unit, device) in (1..=DEVICES_PER_GATEWAY).zip(first..devices) {
-            writeln!(text, "\n[devices.{segment}-rack-{device}]\nsegment = \"{segment}\"\naddress = \"{}\"", port.address())?;
-            writeln!(text, "driver = \"modbus-tcp\"\nunit_id = {unit}\npoll = \"1s\"\ntimeout = \"500ms\"\nsimulate = \"clock\"")?;
+            writeln!(
+                text,
+                "\n[devices.{segment}-rack-{device}]\nsegment = \"{segment}\"\naddress = \"{}\"",
+                port.address()
+            )?;
+            writeln!(
+                text,
+                "driver = \"modbus-tcp\"\nunit_id = {unit}\npoll = \"1s\"\ntimeout = \"500ms\"\nsimulate = \"clock\""
+            )?;
             for n in 0..TAGS_PER_DEVICE {
                 let register = 2 * (device + n);
                 let description = format!("Sensor {n} of {segment} rack {device}");
-                writeln!(text, "tags.n{n} = {{ register = \"input:{register}\", type = \"u32\", description = \"{description}\" }}")?;
+                writeln!(
+                    text,
+                    "tags.n{n} = {{ register = \"input:{register}\", type = \"u32\", description = \"{description}\" }}"
+                )?;
             }
         }
         lab = lab.text(&text).port(port);
@@ -39,7 +53,11 @@ mod tests {
     #[test]
     fn no_two_tags_are_alike() {
         let lab = add(add(Lab::empty(), &["a", "b"], 45).unwrap(), &["c"], 5).unwrap();
-        let tags: BTreeSet<&str> = lab.site_toml().lines().filter(|line| line.starts_with("tags.")).collect();
+        let tags: BTreeSet<&str> = lab
+            .site_toml()
+            .lines()
+            .filter(|line| line.starts_with("tags."))
+            .collect();
         assert_eq!(tags.len(), 50 * TAGS_PER_DEVICE);
         assert_eq!(lab.segments_of_devices().unwrap().len(), 50);
     }

@@ -1,5 +1,5 @@
-//! Compares committed setpoints and linearizable reads per second with etcd's. Each row of a table has new clusters, because a
-//! commit costs more as the command table fills.
+//! Compares committed setpoints and linearizable reads per second with etcd's. Each row of a table
+//! has new clusters, because a commit costs more as the command table fills.
 
 use crate::etcd::Etcd;
 use crate::load::{self, Client, LoadResult};
@@ -38,8 +38,12 @@ const WRITE_TABLES: [&[Contestant]; 3] = [
     &[Contestant::LabkeeperControlled],
 ];
 /// The contestants of both tables of reads. They share their clusters, which reads do not change.
-const READ_TABLES: &[Contestant] =
-    &[Contestant::LabkeeperLeaderReads, Contestant::EtcdLeaderReads, Contestant::LabkeeperFollowerReads, Contestant::EtcdFollowerReads];
+const READ_TABLES: &[Contestant] = &[
+    Contestant::LabkeeperLeaderReads,
+    Contestant::EtcdLeaderReads,
+    Contestant::LabkeeperFollowerReads,
+    Contestant::EtcdFollowerReads,
+];
 
 /// All results, by number of clients and contestant, in the order of the rounds.
 pub(crate) type Results = BTreeMap<(usize, Contestant), Vec<LoadResult>>;
@@ -59,22 +63,37 @@ pub(crate) async fn run(arguments: &SetpointsArgs) -> anyhow::Result<()> {
     }
     let section = report::section(arguments, &results, &environment);
     println!("{section}");
-    arguments.write.as_ref().map_or(Ok(()), |path| labkeeper_tests::doc_section::write_section(path, "setpoints", &section))
+    arguments.write.as_ref().map_or(Ok(()), |path| {
+        labkeeper_tests::doc_section::write_section(path, "setpoints", &section)
+    })
 }
 
 #[expect(clippy::print_stderr, reason = "progress")]
-async fn measure_row(arguments: &SetpointsArgs, clients: usize, contestants: &[Contestant]) -> anyhow::Result<Results> {
-    let dir = tempfile::Builder::new().prefix("labkeeper-bench-").tempdir_in(arguments.disk.canonicalize()?)?;
+async fn measure_row(
+    arguments: &SetpointsArgs,
+    clients: usize,
+    contestants: &[Contestant],
+) -> anyhow::Result<Results> {
+    let dir = tempfile::Builder::new()
+        .prefix("labkeeper-bench-")
+        .tempdir_in(arguments.disk.canonicalize()?)?;
     let etcd = Etcd::start(dir.path(), &[]).await?;
     let cluster = labkeeper::start_in(dir.path()).await?;
     write_every_name(&cluster, &etcd).await?;
     let mut results = Results::new();
     for round in 1..=arguments.rounds {
         for &contestant in contestants {
-            let connections = connections(contestant, &cluster, &etcd, load::connections(clients)).await?;
+            let connections =
+                connections(contestant, &cluster, &etcd, load::connections(clients)).await?;
             let result = load::run(&connections, clients, arguments.duration()).await?;
-            eprintln!("{clients} clients, round {round}: {contestant:?} {:.0}/s, {} failed", result.per_s, result.failed);
-            results.entry((clients, contestant)).or_default().push(result);
+            eprintln!(
+                "{clients} clients, round {round}: {contestant:?} {:.0}/s, {} failed",
+                result.per_s, result.failed
+            );
+            results
+                .entry((clients, contestant))
+                .or_default()
+                .push(result);
         }
     }
     cluster.finish()?;
@@ -84,7 +103,11 @@ async fn measure_row(arguments: &SetpointsArgs, clients: usize, contestants: &[C
 /// Writes each tag and each key once, so that every read finds a value.
 async fn write_every_name(cluster: &Cluster, etcd: &Etcd) -> anyhow::Result<()> {
     for contestant in [Contestant::LabkeeperLeader, Contestant::EtcdLeader] {
-        load::send_many(&connections(contestant, cluster, etcd, 1).await?[0], load::TAGS).await?;
+        load::send_many(
+            &connections(contestant, cluster, etcd, 1).await?[0],
+            load::TAGS,
+        )
+        .await?;
     }
     Ok(())
 }
@@ -100,25 +123,58 @@ fn environment(disk: &Path) -> anyhow::Result<report::Environment> {
     })
 }
 
-async fn connections(contestant: Contestant, cluster: &Cluster, etcd: &Etcd, count: usize) -> anyhow::Result<Vec<Client>> {
+async fn connections(
+    contestant: Contestant,
+    cluster: &Cluster,
+    etcd: &Etcd,
+    count: usize,
+) -> anyhow::Result<Vec<Client>> {
     let labkeeper = |clients: Vec<labkeeper_tests::Client>, device: &'static str| -> Vec<Client> {
-        clients.iter().map(|client| Client::Labkeeper(client.commands(), device)).collect()
+        clients
+            .iter()
+            .map(|client| Client::Labkeeper(client.commands(), device))
+            .collect()
     };
     let readers = |clients: Vec<labkeeper_tests::Client>| -> Vec<Client> {
-        clients.iter().map(|client| Client::LabkeeperReader(client.tags())).collect()
+        clients
+            .iter()
+            .map(|client| Client::LabkeeperReader(client.tags()))
+            .collect()
     };
     let etcd_clients = |clients: Vec<_>| clients.into_iter().map(Client::Etcd).collect();
     Ok(match contestant {
-        Contestant::LabkeeperLeader => labkeeper(labkeeper::connect_to_leader(cluster, count).await?, labkeeper::COMMITTED_ONLY),
-        Contestant::LabkeeperFollowers => labkeeper(labkeeper::connect_to_followers(cluster, count).await?, labkeeper::COMMITTED_ONLY),
-        Contestant::LabkeeperControlled => {
-            labkeeper::connect_to_leader(cluster, count).await?.iter().map(|client| Client::LabkeeperVerified(client.commands())).collect()
-        }
+        Contestant::LabkeeperLeader => labkeeper(
+            labkeeper::connect_to_leader(cluster, count).await?,
+            labkeeper::COMMITTED_ONLY,
+        ),
+        Contestant::LabkeeperFollowers => labkeeper(
+            labkeeper::connect_to_followers(cluster, count).await?,
+            labkeeper::COMMITTED_ONLY,
+        ),
+        Contestant::LabkeeperControlled => labkeeper::connect_to_leader(cluster, count)
+            .await?
+            .iter()
+            .map(|client| Client::LabkeeperVerified(client.commands()))
+            .collect(),
         Contestant::EtcdLeader => etcd_clients(etcd.connect_to_leader(count).await?),
         Contestant::EtcdFollowers => etcd_clients(etcd.connect_to_followers(count).await?),
-        Contestant::LabkeeperLeaderReads => readers(labkeeper::connect_to_leader(cluster, count).await?),
-        Contestant::LabkeeperFollowerReads => readers(labkeeper::connect_to_followers(cluster, count).await?),
-        Contestant::EtcdLeaderReads => etcd.connect_to_leader(count).await?.into_iter().map(Client::EtcdReader).collect(),
-        Contestant::EtcdFollowerReads => etcd.connect_to_followers(count).await?.into_iter().map(Client::EtcdReader).collect(),
+        Contestant::LabkeeperLeaderReads => {
+            readers(labkeeper::connect_to_leader(cluster, count).await?)
+        }
+        Contestant::LabkeeperFollowerReads => {
+            readers(labkeeper::connect_to_followers(cluster, count).await?)
+        }
+        Contestant::EtcdLeaderReads => etcd
+            .connect_to_leader(count)
+            .await?
+            .into_iter()
+            .map(Client::EtcdReader)
+            .collect(),
+        Contestant::EtcdFollowerReads => etcd
+            .connect_to_followers(count)
+            .await?
+            .into_iter()
+            .map(Client::EtcdReader)
+            .collect(),
     })
 }

@@ -28,8 +28,10 @@ pub(crate) struct SizeArgs {
 #[expect(clippy::print_stdout, reason = "a program that prints a report")]
 pub(crate) fn run(arguments: &SizeArgs) -> anyhow::Result<()> {
     let search_path = std::env::var_os("PATH").unwrap_or_default();
-    let etcd =
-        std::env::split_paths(&search_path).map(|dir| dir.join("etcd")).find(|file| file.is_file()).context("etcd is not installed")?;
+    let etcd = std::env::split_paths(&search_path)
+        .map(|dir| dir.join("etcd"))
+        .find(|file| file.is_file())
+        .context("etcd is not installed")?;
     let etcd_version = crate::etcd::version()?;
     let report = format!(
         "{INTRO}\n- Architecture: {}.\n- {}\n\n| program | MB |\n|---|--:|\n| Labkeeper {} | {:.1} |\n| etcd {etcd_version} | {:.1} |\n",
@@ -40,14 +42,21 @@ pub(crate) fn run(arguments: &SizeArgs) -> anyhow::Result<()> {
         stripped_mb(&etcd)?,
     );
     println!("{report}");
-    arguments.write.as_ref().map_or(Ok(()), |path| doc_section::write_section(path, "size", &report))
+    arguments.write.as_ref().map_or(Ok(()), |path| {
+        doc_section::write_section(path, "size", &report)
+    })
 }
 
 /// Returns the size of a stripped copy of `file`, in millions of bytes.
 fn stripped_mb(file: &Path) -> anyhow::Result<f64> {
     let dir = tempfile::tempdir()?;
     let copy = dir.path().join("stripped");
-    let status = Command::new("strip").arg("-o").arg(&copy).arg(file).status().context("starting strip (package binutils)")?;
+    let status = Command::new("strip")
+        .arg("-o")
+        .arg(&copy)
+        .arg(file)
+        .status()
+        .context("starting strip (package binutils)")?;
     ensure!(status.success(), "strip failed for {}", file.display());
     Ok(std::fs::metadata(&copy)?.len() as f64 / 1e6)
 }

@@ -1,4 +1,5 @@
-//! Measures the latency of one write to a device's register, compared with EPICS and with a script that uses Modbus directly.
+//! Measures the latency of one write to a device's register, compared with EPICS and with a script
+//! that uses Modbus directly.
 //!
 //! ```text
 //!   pymodbus ─► device                                          a standalone script: no other system sees the write
@@ -7,12 +8,13 @@
 //!   gRPC ─► Labkeeper: log on a majority ─► owner ─► device     a setpoint: to `committed`, to the register, and to `written`
 //! ```
 //!
-//! All contestants write sequentially to the same simulated device, and wait for each response. Only Labkeeper's write is replicated,
-//! checked against limits and audited, and survives a crash of the process that accepted it. The cost of the commit is therefore reported
-//! separately.
+//! All contestants write sequentially to the same simulated device, and wait for each response.
+//! Only Labkeeper's write is replicated, checked against limits and audited, and survives a crash
+//! of the process that accepted it. The cost of the commit is therefore reported separately.
 //!
-//! The time at which the register changed comes from the device's write log, which uses the same host clock. The client learns that a
-//! setpoint is `written` only after the owner's report has been committed too.
+//! The time at which the register changed comes from the device's write log, which uses the same
+//! host clock. The client learns that a setpoint is `written` only after the owner's report has
+//! been committed too.
 
 use crate::epics::Python;
 use crate::{WritesArgs, host_info};
@@ -30,20 +32,45 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
 
-/// The prefix of the tags that Labkeeper writes. Consecutive writes use different tags, so that none waits for another.
+/// The prefix of the tags that Labkeeper writes. Consecutive writes use different tags, so that
+/// none waits for another.
 const TAG_PREFIX: &str = "cryo/bank-cryo/s";
 
 /// The contestants, in the order of the report.
 const CONTESTANTS: [(&str, Contestant); 9] = [
     ("pymodbus, direct write", Contestant::Modbus),
-    ("EPICS: p4p put to a softIOC, in memory only", Contestant::Epics("LAB:MEM")),
-    ("EPICS: the same, with a record that writes the register", Contestant::Epics("LAB:REG")),
-    ("Labkeeper, owner is the leader: committed", Contestant::Labkeeper(EntryNode::Owner, EndEvent::Committed)),
-    ("Labkeeper, owner is the leader: register changed", Contestant::Labkeeper(EntryNode::Owner, EndEvent::Register)),
-    ("Labkeeper, owner is the leader: confirmed as written", Contestant::Labkeeper(EntryNode::Owner, EndEvent::Written)),
-    ("Labkeeper, through another node: committed", Contestant::Labkeeper(EntryNode::Other, EndEvent::Committed)),
-    ("Labkeeper, through another node: register changed", Contestant::Labkeeper(EntryNode::Other, EndEvent::Register)),
-    ("Labkeeper, through another node: confirmed as written", Contestant::Labkeeper(EntryNode::Other, EndEvent::Written)),
+    (
+        "EPICS: p4p put to a softIOC, in memory only",
+        Contestant::Epics("LAB:MEM"),
+    ),
+    (
+        "EPICS: the same, with a record that writes the register",
+        Contestant::Epics("LAB:REG"),
+    ),
+    (
+        "Labkeeper, owner is the leader: committed",
+        Contestant::Labkeeper(EntryNode::Owner, EndEvent::Committed),
+    ),
+    (
+        "Labkeeper, owner is the leader: register changed",
+        Contestant::Labkeeper(EntryNode::Owner, EndEvent::Register),
+    ),
+    (
+        "Labkeeper, owner is the leader: confirmed as written",
+        Contestant::Labkeeper(EntryNode::Owner, EndEvent::Written),
+    ),
+    (
+        "Labkeeper, through another node: committed",
+        Contestant::Labkeeper(EntryNode::Other, EndEvent::Committed),
+    ),
+    (
+        "Labkeeper, through another node: register changed",
+        Contestant::Labkeeper(EntryNode::Other, EndEvent::Register),
+    ),
+    (
+        "Labkeeper, through another node: confirmed as written",
+        Contestant::Labkeeper(EntryNode::Other, EndEvent::Written),
+    ),
 ];
 
 #[derive(Clone, Copy)]
@@ -74,18 +101,33 @@ enum EndEvent {
 ///
 /// # Errors
 /// Fails if a system does not start or a write fails.
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints a report, and its progress")]
+#[expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a program that prints a report, and its progress"
+)]
 pub(crate) async fn run(arguments: &WritesArgs) -> anyhow::Result<()> {
-    let dir = tempfile::Builder::new().prefix("labkeeper-bench-").tempdir_in(arguments.disk.canonicalize()?)?;
-    let lab = Lab::empty().segment("cryo", "lab-a").bank("cryo", "bank-cryo")?;
+    let dir = tempfile::Builder::new()
+        .prefix("labkeeper-bench-")
+        .tempdir_in(arguments.disk.canonicalize()?)?;
+    let lab = Lab::empty()
+        .segment("cryo", "lab-a")
+        .bank("cryo", "bank-cryo")?;
     let device = lab.devices().first().context("a device")?.port();
-    let cluster = Setup::new(3, lab).in_dir(dir.path().to_path_buf()).start().await?;
+    let cluster = Setup::new(3, lab)
+        .in_dir(dir.path().to_path_buf())
+        .start()
+        .await?;
     let peers = PeerPrograms::start(device).await?;
     let mut results: BTreeMap<usize, Distribution> = BTreeMap::new();
     for round in 1..=arguments.rounds {
         for (index, (name, contestant)) in CONTESTANTS.iter().enumerate() {
             let times = match contestant {
-                Contestant::Modbus => peers.time_writes("modbus_write.py", &device.to_string(), arguments.writes).await?,
+                Contestant::Modbus => {
+                    peers
+                        .time_writes("modbus_write.py", &device.to_string(), arguments.writes)
+                        .await?
+                }
                 Contestant::Epics(pv) => peers.time_writes("put.py", pv, arguments.writes).await?,
                 Contestant::Labkeeper(entry_node, end_event) => {
                     measure_labkeeper(&cluster, *entry_node, *end_event, arguments.writes).await?
@@ -93,8 +135,13 @@ pub(crate) async fn run(arguments: &WritesArgs) -> anyhow::Result<()> {
             };
             let mut round_times = Distribution::default();
             times.iter().for_each(|time| round_times.add(*time));
-            eprintln!("round {round}: {name}: median {} us", round_times.quantile(0.5).as_micros());
-            times.into_iter().for_each(|time| results.entry(index).or_default().add(time));
+            eprintln!(
+                "round {round}: {name}: median {} us",
+                round_times.quantile(0.5).as_micros()
+            );
+            times
+                .into_iter()
+                .for_each(|time| results.entry(index).or_default().add(time));
         }
     }
     let report = report(&results, arguments);
@@ -105,14 +152,21 @@ pub(crate) async fn run(arguments: &WritesArgs) -> anyhow::Result<()> {
     cluster.finish()
 }
 
-/// Sends setpoints sequentially and returns their latencies. Each goes to a different tag than the previous one, whose read-back may still
-/// be in progress.
-async fn measure_labkeeper(cluster: &Cluster, entry_node: EntryNode, end_event: EndEvent, count: usize) -> anyhow::Result<Vec<Duration>> {
+/// Sends setpoints sequentially and returns their latencies. Each goes to a different tag than the
+/// previous one, whose read-back may still be in progress.
+async fn measure_labkeeper(
+    cluster: &Cluster,
+    entry_node: EntryNode,
+    end_event: EndEvent,
+    count: usize,
+) -> anyhow::Result<Vec<Duration>> {
     let leader = cluster.leader().await?;
     let owner = cluster.owner("cryo").await?;
     let node = match entry_node {
         EntryNode::Owner => owner,
-        EntryNode::Other => (0..cluster.nodes.len()).find(|node| *node != leader && *node != owner).context("three nodes")?,
+        EntryNode::Other => (0..cluster.nodes.len())
+            .find(|node| *node != leader && *node != owner)
+            .context("three nodes")?,
     };
     let client: &Client = &cluster.nodes[node].client;
     let (wait, wanted) = match end_event {
@@ -123,15 +177,25 @@ async fn measure_labkeeper(cluster: &Cluster, entry_node: EntryNode, end_event: 
     for n in 0..count {
         let request = v1::SetSetpointRequest {
             wait: wait.into(),
-            ..setpoint(&format!("{TAG_PREFIX}{:02}", tag_number(n)), Kind::Unsigned(n as u64))
+            ..setpoint(
+                &format!("{TAG_PREFIX}{:02}", tag_number(n)),
+                Kind::Unsigned(n as u64),
+            )
         };
         start_times.push(SystemTime::now().duration_since(UNIX_EPOCH)?);
         let started = Instant::now();
         let command = client.set(request).await?;
         times.push(started.elapsed());
-        ensure!(command.state() >= wanted && command.state() <= CommandState::Verified, "{command:?}");
+        ensure!(
+            command.state() >= wanted && command.state() <= CommandState::Verified,
+            "{command:?}"
+        );
     }
-    if end_event == EndEvent::Register { register_latencies(cluster, &start_times).await } else { Ok(times) }
+    if end_event == EndEvent::Register {
+        register_latencies(cluster, &start_times).await
+    } else {
+        Ok(times)
+    }
 }
 
 const fn tag_number(n: usize) -> usize {
@@ -139,17 +203,26 @@ const fn tag_number(n: usize) -> usize {
 }
 
 /// Returns how long each write took to reach its register, according to the device's write log.
-async fn register_latencies(cluster: &Cluster, start_times: &[Duration]) -> anyhow::Result<Vec<Duration>> {
+async fn register_latencies(
+    cluster: &Cluster,
+    start_times: &[Duration],
+) -> anyhow::Result<Vec<Duration>> {
     let writes = cluster.plant.logged_writes()?;
     let first = start_times.first().copied().unwrap_or_default();
-    let time_of = |write: &Write| Duration::from_nanos(u64::try_from(write.time_unix_ns).unwrap_or_default());
+    let time_of =
+        |write: &Write| Duration::from_nanos(u64::try_from(write.time_unix_ns).unwrap_or_default());
     let mut writes = writes.iter().filter(|write| time_of(write) >= first);
     let mut arrivals = Vec::with_capacity(start_times.len());
     for (n, started) in start_times.iter().enumerate() {
         // A setpoint occupies two registers, with the high word first.
-        let is_match =
-            |write: &&Write| usize::from(write.address) == 2 * tag_number(n) && write.values.last().copied() == u16::try_from(n).ok();
-        let write = writes.by_ref().find(is_match).with_context(|| format!("write {n} is not in the device's log"))?;
+        let is_match = |write: &&Write| {
+            usize::from(write.address) == 2 * tag_number(n)
+                && write.values.last().copied() == u16::try_from(n).ok()
+        };
+        let write = writes
+            .by_ref()
+            .find(is_match)
+            .with_context(|| format!("write {n} is not in the device's log"))?;
         arrivals.push(time_of(write).saturating_sub(*started));
     }
     Ok(arrivals)
@@ -172,9 +245,21 @@ impl PeerPrograms {
     }
 
     /// Runs a script that prints the latency of each of its writes.
-    async fn time_writes(&self, script: &str, target: &str, count: usize) -> anyhow::Result<Vec<Duration>> {
-        let output = self.python.run(script, &[target, &count.to_string()]).await?;
-        output.trim_matches(['[', ']']).split(',').map(|ns| Ok(Duration::from_nanos(ns.trim().parse()?))).collect()
+    async fn time_writes(
+        &self,
+        script: &str,
+        target: &str,
+        count: usize,
+    ) -> anyhow::Result<Vec<Duration>> {
+        let output = self
+            .python
+            .run(script, &[target, &count.to_string()])
+            .await?;
+        output
+            .trim_matches(['[', ']'])
+            .split(',')
+            .map(|ns| Ok(Duration::from_nanos(ns.trim().parse()?)))
+            .collect()
     }
 }
 
@@ -189,13 +274,26 @@ fn report(results: &BTreeMap<usize, Distribution>, arguments: &WritesArgs) -> St
         arguments.writes
     );
     let _ = writeln!(text, "| microseconds | p50 | p99 |\n|---|--:|--:|");
-    let quantile_us = |index: usize, quantile: f64| results.get(&index).map_or(0, |times| times.quantile(quantile).as_micros());
+    let quantile_us = |index: usize, quantile: f64| {
+        results
+            .get(&index)
+            .map_or(0, |times| times.quantile(quantile).as_micros())
+    };
     for (index, (name, _)) in CONTESTANTS.iter().enumerate() {
-        let _ = writeln!(text, "| {name} | {} | {} |", quantile_us(index, 0.5), quantile_us(index, 0.99));
+        let _ = writeln!(
+            text,
+            "| {name} | {} | {} |",
+            quantile_us(index, 0.5),
+            quantile_us(index, 0.99)
+        );
     }
     let describe_offset = |committed: usize, written: usize| {
         let (committed, written) = (quantile_us(committed, 0.5), quantile_us(written, 0.5));
-        let when = if written < committed { "before" } else { "after" };
+        let when = if written < committed {
+            "before"
+        } else {
+            "after"
+        };
         format!("{} us {when} that response", written.abs_diff(committed))
     };
     let _ = write!(

@@ -24,15 +24,30 @@ impl Array {
     /// Fails if the array exceeds a limit, or if the data does not match the shape.
     pub fn new(element: ElementType, shape: Vec<u32>, data: Vec<u8>) -> Result<Self, String> {
         if !(1..=DIMENSIONS_MAX).contains(&shape.len()) {
-            return Err(format!("the array has {} dimensions, but must have 1 to {DIMENSIONS_MAX}", shape.len()));
+            return Err(format!(
+                "the array has {} dimensions, but must have 1 to {DIMENSIONS_MAX}",
+                shape.len()
+            ));
         }
         if data.len() > ARRAY_BYTES_MAX {
             return Err(too_large());
         }
-        if shape.iter().fold(element.size(), |bytes, length| bytes.saturating_mul(*length as usize)) != data.len() {
-            return Err(format!("{} bytes do not match the type {} and the shape {shape:?}", data.len(), element.as_str()));
+        if shape.iter().fold(element.size(), |bytes, length| {
+            bytes.saturating_mul(*length as usize)
+        }) != data.len()
+        {
+            return Err(format!(
+                "{} bytes do not match the type {} and the shape {shape:?}",
+                data.len(),
+                element.as_str()
+            ));
         }
-        Ok(Self { element, shape, checksum: crc32fast::hash(&data), data })
+        Ok(Self {
+            element,
+            shape,
+            checksum: crc32fast::hash(&data),
+            data,
+        })
     }
 
     #[must_use]
@@ -55,7 +70,12 @@ impl Array {
     #[must_use]
     pub fn summary(&self) -> String {
         let shape: Vec<String> = self.shape.iter().map(u32::to_string).collect();
-        format!("{}[{}] crc {:08x}", self.element.as_str(), shape.join("x"), self.checksum)
+        format!(
+            "{}[{}] crc {:08x}",
+            self.element.as_str(),
+            shape.join("x"),
+            self.checksum
+        )
     }
 }
 
@@ -67,7 +87,10 @@ impl fmt::Debug for Array {
 
 /// Returns the message for an array that exceeds [`ARRAY_BYTES_MAX`].
 pub(crate) fn too_large() -> String {
-    format!("the array is larger than the limit of {} MiB; read fewer points, or use a smaller element type", ARRAY_BYTES_MAX >> 20)
+    format!(
+        "the array is larger than the limit of {} MiB; read fewer points, or use a smaller element type",
+        ARRAY_BYTES_MAX >> 20
+    )
 }
 
 #[cfg(test)]
@@ -76,15 +99,28 @@ mod tests {
 
     #[test]
     fn summary_has_the_type_the_shape_and_a_checksum_of_the_data() {
-        let summary = |data: &[u8]| Array::new(ElementType::U8, vec![3, 3], data.to_vec()).unwrap().summary();
+        let summary = |data: &[u8]| {
+            Array::new(ElementType::U8, vec![3, 3], data.to_vec())
+                .unwrap()
+                .summary()
+        };
         assert_eq!(summary(b"123456789"), "u8[3x3] crc cbf43926");
         assert_ne!(summary(b"123456780"), summary(b"123456789"));
     }
 
     #[test]
     fn data_must_match_the_shape_and_the_limits() {
-        for (shape, bytes) in [(vec![], 2), (vec![1; 5], 2), (vec![3], 4), (vec![u32::MAX; 4], 0), (vec![(16 << 20) + 1], (32 << 20) + 2)] {
-            assert!(Array::new(ElementType::U16, shape.clone(), vec![0; bytes]).is_err(), "{shape:?}");
+        for (shape, bytes) in [
+            (vec![], 2),
+            (vec![1; 5], 2),
+            (vec![3], 4),
+            (vec![u32::MAX; 4], 0),
+            (vec![(16 << 20) + 1], (32 << 20) + 2),
+        ] {
+            assert!(
+                Array::new(ElementType::U16, shape.clone(), vec![0; bytes]).is_err(),
+                "{shape:?}"
+            );
         }
         assert!(Array::new(ElementType::U16, vec![0], vec![]).is_ok());
     }

@@ -1,5 +1,5 @@
-//! The boundary between the drivers and the rest of a node. Each driver's folder has one [`Descriptor`], and other crates ask it instead of
-//! testing a device's kind of driver (ADR 0055).
+//! The boundary between the drivers and the rest of a node. Each driver's folder has one
+//! [`Descriptor`], and other crates ask it instead of testing a device's kind of driver (ADR 0055).
 
 use crate::bus::{BusFactory, BusHandle};
 use crate::driver::DriverError;
@@ -18,9 +18,11 @@ pub struct Capabilities {
     pub is_controlled: bool,
     /// Whether the device stands for an instrument, to which a node can lose its path.
     pub has_instrument: bool,
-    /// Whether the node itself connects to the instrument, or to its gate or driver host. Only then can it check its path.
+    /// Whether the node itself connects to the instrument, or to its gate or driver host. Only then
+    /// can it check its path.
     pub has_address: bool,
-    /// Whether a connection starts with a login or a session, which a server can refuse to one node alone.
+    /// Whether a connection starts with a login or a session, which a server can refuse to one node
+    /// alone.
     pub has_login: bool,
     /// Whether another node can connect without disturbing the owner's connection.
     pub allows_other_connections: bool,
@@ -28,9 +30,11 @@ pub struct Capabilities {
     pub has_action_steps: bool,
     /// Whether an action is a call that can return a result.
     pub has_action_results: bool,
-    /// Whether the device confirms a write with the value that it uses, so that a tag's own reading will not come closer to the setpoint.
+    /// Whether the device confirms a write with the value that it uses, so that a tag's own reading
+    /// will not come closer to the setpoint.
     pub confirms_final_value: bool,
-    /// Whether a written tag usually shows the setpoint at once, while the hardware behind it is still moving.
+    /// Whether a written tag usually shows the setpoint at once, while the hardware behind it is
+    /// still moving.
     pub echoes_setpoints: bool,
     /// Whether each update arrives in a message of its own, instead of being part of a poll.
     pub has_separate_messages: bool,
@@ -56,9 +60,13 @@ impl Capabilities {
         }
     }
 
-    /// Returns the capabilities of an instrument whose connections share one line, error queue or selected unit. Only a gate separates them.
+    /// Returns the capabilities of an instrument whose connections share one line, error queue or
+    /// selected unit. Only a gate separates them.
     pub(crate) const fn of_shared_line(device: &DeviceSpec) -> Self {
-        Self { allows_other_connections: matches!(device.fencing, Fencing::Gate { .. }), ..Self::of_instrument(device) }
+        Self {
+            allows_other_connections: matches!(device.fencing, Fencing::Gate { .. }),
+            ..Self::of_instrument(device)
+        }
     }
 }
 
@@ -71,21 +79,29 @@ pub trait Descriptor: Sync {
         Capabilities::of_instrument(device)
     }
 
-    /// Returns whether a new connection has no value for the tag until the device chooses to send one.
+    /// Returns whether a new connection has no value for the tag until the device chooses to send
+    /// one.
     fn waits_for_push(&self, _device: &DeviceSpec, _tag: &TagSpec) -> bool {
         false
     }
 
-    /// Returns whether a bus with the new configuration can continue on the connection that was made for the old one.
+    /// Returns whether a bus with the new configuration can continue on the connection that was
+    /// made for the old one.
     fn can_keep_connection(&self, _old: &DeviceSpec, _new: &DeviceSpec) -> bool {
         false
     }
 
-    /// Removes the optional keys that only repeat the driver's default, so that writing one out is no change.
+    /// Removes the optional keys that only repeat the driver's default, so that writing one out is
+    /// no change.
     fn omit_defaults(&self, _device: &mut DeviceSpec) {}
 
-    /// Finds the addresses at which the device accepts connections, without connecting. `source` is the local address for a search.
-    fn locate<'a>(&self, device: &'a DeviceSpec, _source: Option<IpAddr>) -> BoxFuture<'a, Vec<SocketAddr>> {
+    /// Finds the addresses at which the device accepts connections, without connecting. `source` is
+    /// the local address for a search.
+    fn locate<'a>(
+        &self,
+        device: &'a DeviceSpec,
+        _source: Option<IpAddr>,
+    ) -> BoxFuture<'a, Vec<SocketAddr>> {
         Box::pin(crate::path::resolve(&device.address))
     }
 
@@ -94,12 +110,22 @@ pub trait Descriptor: Sync {
         vec![response]
     }
 
-    /// Lists the variables of a server for an import, over a connection of its own. It writes nothing.
-    fn browse<'a>(&self, request: &'a BrowseRequest) -> BoxFuture<'a, Result<Catalog, DriverError>> {
-        Box::pin(async { Err(DriverError::permanent(format!("the driver {} cannot list a device's variables", request.driver.as_str()))) })
+    /// Lists the variables of a server for an import, over a connection of its own. It writes
+    /// nothing.
+    fn browse<'a>(
+        &self,
+        request: &'a BrowseRequest,
+    ) -> BoxFuture<'a, Result<Catalog, DriverError>> {
+        Box::pin(async {
+            Err(DriverError::permanent(format!(
+                "the driver {} cannot list a device's variables",
+                request.driver.as_str()
+            )))
+        })
     }
 
-    /// Suggests tags for a device, with their present values. It must not disturb the owner of a controlled device.
+    /// Suggests tags for a device, with their present values. It must not disturb the owner of a
+    /// controlled device.
     fn explore<'a>(&self, request: &'a Exploration) -> BoxFuture<'a, Result<Catalog, DriverError>> {
         Box::pin(request.browse())
     }

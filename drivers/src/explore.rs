@@ -1,6 +1,8 @@
-//! Reads a device for a user who is choosing its tags (ADR 0086). Each driver's descriptor suggests tags, with their present values.
+//! Reads a device for a user who is choosing its tags (ADR 0086). Each driver's descriptor suggests
+//! tags, with their present values.
 //!
-//! A device that the site controls gets no second connection, unless its driver allows that. It is read through the owner's bus instead.
+//! A device that the site controls gets no second connection, unless its driver allows that. It is
+//! read through the owner's bus instead.
 
 use crate::bus::BusHandle;
 use crate::descriptor::{capabilities, descriptor};
@@ -47,14 +49,20 @@ impl Exploration {
     /// Returns the tags that the device could have.
     ///
     /// # Errors
-    /// Fails if the query is invalid, if the device does not respond, or if reading it could disturb its owner.
+    /// Fails if the query is invalid, if the device does not respond, or if reading it could
+    /// disturb its owner.
     pub async fn run(&self) -> Result<Catalog, DriverError> {
         match &self.controlled {
             Some(ControlledDevice { name, spec, .. }) if spec.driver != self.device.driver => {
-                Err(DriverError::permanent(format!("this address belongs to {name}, which has the driver {}", spec.driver.as_str())))
+                Err(DriverError::permanent(format!(
+                    "this address belongs to {name}, which has the driver {}",
+                    spec.driver.as_str()
+                )))
             }
             None if matches!(self.device.fencing, Fencing::Gate { .. }) => {
-                Err(DriverError::permanent("a device behind a gate can be read only by its owner; add the device first, and then its tags"))
+                Err(DriverError::permanent(
+                    "a device behind a gate can be read only by its owner; add the device first, and then its tags",
+                ))
             }
             _ => descriptor(&self.device).explore(self).await,
         }
@@ -67,45 +75,77 @@ impl Exploration {
     }
 
     pub(crate) fn link(&self) -> Link {
-        Link { address: self.device.address.clone(), source: self.access.source, write_timeout: self.device.timeout, gate: None }
+        Link {
+            address: self.device.address.clone(),
+            source: self.access.source,
+            write_timeout: self.device.timeout,
+            gate: None,
+        }
     }
 
     /// Returns the owner's bus, or `None` if the site does not control the device.
     pub(crate) fn owner_bus(&self) -> Result<Option<&BusHandle>, DriverError> {
-        let Some(ControlledDevice { name, bus, .. }) = &self.controlled else { return Ok(None) };
-        bus.as_ref().map(Some).ok_or_else(|| DriverError::unreachable(format!("no node is connected to {name} at the moment")))
+        let Some(ControlledDevice { name, bus, .. }) = &self.controlled else {
+            return Ok(None);
+        };
+        bus.as_ref().map(Some).ok_or_else(|| {
+            DriverError::unreachable(format!("no node is connected to {name} at the moment"))
+        })
     }
 
     /// Lists the variables of a server, over a connection of its own.
     pub(crate) async fn browse(&self) -> Result<Catalog, DriverError> {
         if let Some(ControlledDevice { name, spec, .. }) = &self.controlled
-            && (!capabilities(spec).allows_other_connections || matches!(spec.fencing, Fencing::Gate { .. }))
+            && (!capabilities(spec).allows_other_connections
+                || matches!(spec.fencing, Fencing::Gate { .. }))
         {
-            return Err(DriverError::permanent(format!("a second connection could disturb {name}; enter its tags without a probe")));
+            return Err(DriverError::permanent(format!(
+                "a second connection could disturb {name}; enter its tags without a probe"
+            )));
         }
         let options = &self.device.server;
         let certificate = match &options.certificate {
             Some(name) => self.secret(Some(name)).await?,
-            // A device gets the default only with its fingerprint, which this probe is to find. The site need not have that secret.
-            None if !options.is_unencrypted => {
-                self.secret(Name::new(ServerOptions::CERTIFICATE_DEFAULT).ok().as_ref()).await.unwrap_or(None)
-            }
+            // A device gets the default only with its fingerprint, which this probe is to find. The
+            // site need not have that secret.
+            None if !options.is_unencrypted => self
+                .secret(Name::new(ServerOptions::CERTIFICATE_DEFAULT).ok().as_ref())
+                .await
+                .unwrap_or(None),
             None => None,
         };
-        let password = self.secret(options.password.as_ref()).await?.unwrap_or_default();
+        let password = self
+            .secret(options.password.as_ref())
+            .await?
+            .unwrap_or_default();
         let request = BrowseRequest {
             driver: self.device.driver,
             link: self.link(),
-            names: self.query.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect(),
+            names: self
+                .query
+                .split(',')
+                .map(str::trim)
+                .filter(|name| !name.is_empty())
+                .map(str::to_owned)
+                .collect(),
             wait: self.device.timeout,
-            login: Login { options: ServerOptions::clone(options), certificate, password },
+            login: Login {
+                options: ServerOptions::clone(options),
+                certificate,
+                password,
+            },
             progress: Box::new(|_| {}),
         };
         crate::browse(&request).await
     }
 
     async fn secret(&self, name: Option<&Name>) -> Result<Option<String>, DriverError> {
-        let Some((name, fetch)) = name.zip(self.access.logins.password.as_ref()) else { return Ok(None) };
-        fetch(Some(name.clone())).await.map(Some).map_err(DriverError::permanent)
+        let Some((name, fetch)) = name.zip(self.access.logins.password.as_ref()) else {
+            return Ok(None);
+        };
+        fetch(Some(name.clone()))
+            .await
+            .map(Some)
+            .map_err(DriverError::permanent)
     }
 }

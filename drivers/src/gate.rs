@@ -1,7 +1,8 @@
 //! The client side of the gate handshake, in which a node presents its segment and epoch.
 //!
-//! A gate is a fencing proxy on the device's side of the network. It forwards bytes only for the newest epoch. The handshake is one line in
-//! each direction. After it, the connection carries the device's protocol:
+//! A gate is a fencing proxy on the device's side of the network. It forwards bytes only for the
+//! newest epoch. The handshake is one line in each direction. After it, the connection carries the
+//! device's protocol:
 //!
 //! ```text
 //!   node                                                          gate
@@ -11,7 +12,8 @@
 //!    │                                         or  DOWN reason\n    │  closes: its serial port is unavailable
 //! ```
 //!
-//! The handshake does not depend on the device's protocol. The gate itself is a subcommand of the node's binary.
+//! The handshake does not depend on the device's protocol. The gate itself is a subcommand of the
+//! node's binary.
 
 use crate::driver::DriverError;
 use labkeeper_model::{Epoch, Name};
@@ -19,7 +21,8 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Maximum response length in bytes: `DOWN`, the path of a port (up to 150 bytes under `/dev/serial/by-id`) and one sentence.
+/// Maximum response length in bytes: `DOWN`, the path of a port (up to 150 bytes under
+/// `/dev/serial/by-id`) and one sentence.
 const RESPONSE_BYTES_MAX: usize = 512;
 
 /// The address of a gate, and the identity that this node presents to it.
@@ -44,36 +47,63 @@ enum GateResponse<'a> {
 
 impl GateHandshake {
     fn request_line(&self) -> String {
-        let Self { segment, epoch, node, .. } = self;
+        let Self {
+            segment,
+            epoch,
+            node,
+            ..
+        } = self;
         format!("LABKEEPER-GATE/1 segment={segment} epoch={epoch} node={node}\n")
     }
 
     /// Sends the request line and waits for the response. The caller must apply a timeout.
     ///
     /// # Errors
-    /// Returns [`DriverError::Fenced`] if the gate knows a newer owner. Returns an unreachable error if the connection is lost or the
-    /// gate's port is down, and a protocol error if the response is invalid.
+    /// Returns [`DriverError::Fenced`] if the gate knows a newer owner. Returns an unreachable
+    /// error if the connection is lost or the gate's port is down, and a protocol error if the
+    /// response is invalid.
     pub async fn perform(&self, stream: &mut TcpStream) -> Result<(), DriverError> {
-        stream.write_all(self.request_line().as_bytes()).await.map_err(|error| self.connection_lost("gate", &error))?;
+        stream
+            .write_all(self.request_line().as_bytes())
+            .await
+            .map_err(|error| self.connection_lost("gate", &error))?;
         self.read_response(stream, "gate").await
     }
 
     /// Waits for the response. `peer` names the kind of server in errors.
-    pub(crate) async fn read_response(&self, stream: &mut (impl AsyncRead + Unpin), peer: &str) -> Result<(), DriverError> {
-        let line = read_line(stream).await.map_err(|error| self.connection_lost(peer, &error))?;
+    pub(crate) async fn read_response(
+        &self,
+        stream: &mut (impl AsyncRead + Unpin),
+        peer: &str,
+    ) -> Result<(), DriverError> {
+        let line = read_line(stream)
+            .await
+            .map_err(|error| self.connection_lost(peer, &error))?;
         match parse(&line) {
             Some(GateResponse::Open) => Ok(()),
             Some(GateResponse::Stale { newest }) => Err(DriverError::Fenced {
                 newest: Some(newest),
-                message: format!("the {peer} at {} serves epoch {newest}, but this node has epoch {}", self.address, self.epoch),
+                message: format!(
+                    "the {peer} at {} serves epoch {newest}, but this node has epoch {}",
+                    self.address, self.epoch
+                ),
             }),
-            Some(GateResponse::Down(reason)) => Err(DriverError::unreachable(format!("the {peer} at {} reports: {reason}", self.address))),
-            None => Err(DriverError::protocol(format!("{} did not send a valid {peer} response", self.address))),
+            Some(GateResponse::Down(reason)) => Err(DriverError::unreachable(format!(
+                "the {peer} at {} reports: {reason}",
+                self.address
+            ))),
+            None => Err(DriverError::protocol(format!(
+                "{} did not send a valid {peer} response",
+                self.address
+            ))),
         }
     }
 
     fn connection_lost(&self, peer: &str, error: &io::Error) -> DriverError {
-        DriverError::unreachable(format!("lost the connection to the {peer} at {}: {error}", self.address))
+        DriverError::unreachable(format!(
+            "lost the connection to the {peer} at {}: {error}",
+            self.address
+        ))
     }
 }
 
@@ -105,16 +135,40 @@ mod tests {
     #[test]
     fn request_line_has_the_format_that_gates_expect() {
         let segment = Name::new("cryo").unwrap();
-        let handshake = GateHandshake { address: "10.1.0.9:7502".into(), segment, epoch: Epoch(42), node: "lab-a".into() };
-        assert_eq!(handshake.request_line(), "LABKEEPER-GATE/1 segment=cryo epoch=42 node=lab-a\n");
+        let handshake = GateHandshake {
+            address: "10.1.0.9:7502".into(),
+            segment,
+            epoch: Epoch(42),
+            node: "lab-a".into(),
+        };
+        assert_eq!(
+            handshake.request_line(),
+            "LABKEEPER-GATE/1 segment=cryo epoch=42 node=lab-a\n"
+        );
     }
 
     #[test]
     fn parse_accepts_valid_responses_and_rejects_others() {
         assert_eq!(parse(b"OK\n"), Some(GateResponse::Open));
-        assert_eq!(parse(b"STALE epoch=18446744073709551615\n"), Some(GateResponse::Stale { newest: Epoch::MAX }));
-        assert_eq!(parse(b"DOWN unplugged\n"), Some(GateResponse::Down("unplugged")));
-        for bad in [&b"OK"[..], b"ok\n", b"OK \n", b"STALE\n", b"STALE epoch=\n", b"STALE epoch=-1\n", b"\xff\n", b"", b"HTTP/1.1 400\n"] {
+        assert_eq!(
+            parse(b"STALE epoch=18446744073709551615\n"),
+            Some(GateResponse::Stale { newest: Epoch::MAX })
+        );
+        assert_eq!(
+            parse(b"DOWN unplugged\n"),
+            Some(GateResponse::Down("unplugged"))
+        );
+        for bad in [
+            &b"OK"[..],
+            b"ok\n",
+            b"OK \n",
+            b"STALE\n",
+            b"STALE epoch=\n",
+            b"STALE epoch=-1\n",
+            b"\xff\n",
+            b"",
+            b"HTTP/1.1 400\n",
+        ] {
             assert_eq!(parse(bad), None, "{bad:?}");
         }
     }

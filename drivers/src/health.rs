@@ -7,19 +7,23 @@
 //! | degraded | online | degraded | degraded | degraded | offline |
 //! | offline | online | degraded | degraded | (impossible) | offline |
 //!
-//! A failure means that no valid response arrived. A refusal counts as a response, because it shows that the device is reachable.
+//! A failure means that no valid response arrived. A refusal counts as a response, because it shows
+//! that the device is reachable.
 //!
 //! The caller passes in the time and the random numbers.
 
 use std::time::{Duration, Instant};
 
-/// The number of consecutive failures after which a device is offline. With the default timeout of 1 s and backoffs of at most 0.2 s and
-/// 0.4 s, that takes at most 3.6 s. One lost packet is therefore not an outage, and a real outage is shown quickly.
+/// The number of consecutive failures after which a device is offline. With the default timeout of
+/// 1 s and backoffs of at most 0.2 s and 0.4 s, that takes at most 3.6 s. One lost packet is
+/// therefore not an outage, and a real outage is shown quickly.
 pub(crate) const OFFLINE_AFTER: u32 = 3;
-/// The first retry delay. A device that restarts its network stack is back within a fraction of a second.
+/// The first retry delay. A device that restarts its network stack is back within a fraction of a
+/// second.
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
-/// The longest retry delay. It is reached after six doublings from 0.2 s, 12.6 s after the first failure. From then on, a recovered device
-/// is detected within 10 s, and a dead one is tried 6 to 12 times a minute.
+/// The longest retry delay. It is reached after six doublings from 0.2 s, 12.6 s after the first
+/// failure. From then on, a recovered device is detected within 10 s, and a dead one is tried 6 to
+/// 12 times a minute.
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// The health that is shown to users.
@@ -84,13 +88,19 @@ impl Health {
         }
     }
 
-    /// Records that every request of a poll got a response. `refused` means that at least one response was a refusal.
+    /// Records that every request of a poll got a response. `refused` means that at least one
+    /// response was a refusal.
     pub const fn record_complete_poll(&mut self, refused: bool) {
         self.record_response();
-        self.state = if refused { HealthState::Degraded } else { HealthState::Online };
+        self.state = if refused {
+            HealthState::Degraded
+        } else {
+            HealthState::Online
+        };
     }
 
-    /// Records that no valid response arrived, and returns when to retry. `jitter` is a random number from 0 to 1.
+    /// Records that no valid response arrived, and returns when to retry. `jitter` is a random
+    /// number from 0 to 1.
     pub fn record_failure(&mut self, now: Instant, jitter: f64) -> Instant {
         self.failures = self.failures.saturating_add(1);
         self.state = match self.state {
@@ -104,8 +114,9 @@ impl Health {
     }
 }
 
-/// Returns the delay after `failures` consecutive failures. The base delay doubles from 0.2 s up to 10 s. `jitter` scales it to between 50%
-/// and 100%, so that devices that failed together do not retry together.
+/// Returns the delay after `failures` consecutive failures. The base delay doubles from 0.2 s up to
+/// 10 s. `jitter` scales it to between 50% and 100%, so that devices that failed together do not
+/// retry together.
 #[must_use]
 pub fn backoff(failures: u32, jitter: f64) -> Duration {
     let doublings = failures.saturating_sub(1).min(16);
@@ -130,7 +141,11 @@ mod tests {
         health.record_failure(now, 1.0);
         assert_eq!(health.state(), HealthState::Offline);
         health.record_response();
-        assert_eq!(health.state(), HealthState::Degraded, "one response is not a complete poll");
+        assert_eq!(
+            health.state(),
+            HealthState::Degraded,
+            "one response is not a complete poll"
+        );
         assert_eq!(health.retry_at(), None);
         health.record_complete_poll(false);
         assert_eq!(health.state(), HealthState::Online);
@@ -151,7 +166,10 @@ mod tests {
     fn refusal_degrades_health_but_is_not_a_failure() {
         let mut health = Health::default();
         health.record_complete_poll(true);
-        assert_eq!((health.state(), health.is_failing()), (HealthState::Degraded, false));
+        assert_eq!(
+            (health.state(), health.is_failing()),
+            (HealthState::Degraded, false)
+        );
     }
 
     #[test]
@@ -163,7 +181,10 @@ mod tests {
         }
         for failures in 0..20 {
             assert_eq!(backoff(failures, 0.0), backoff(failures, 1.0) / 2);
-            assert!(backoff(failures, 0.3) > backoff(failures, 0.0) && backoff(failures, 0.3) < backoff(failures, 1.0));
+            assert!(
+                backoff(failures, 0.3) > backoff(failures, 0.0)
+                    && backoff(failures, 0.3) < backoff(failures, 1.0)
+            );
         }
     }
 

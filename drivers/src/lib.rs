@@ -12,11 +12,12 @@
 //!                          link.rs, gate.rs, socket.rs ═══════ a device, or sim/ (the simulated plant)
 //! ```
 //!
-//! The files marked as pure do no I/O and make the decisions. They take the time and all random numbers as arguments. `bus/`, the drivers
-//! and `link.rs` read the clock and do the network I/O.
+//! The files marked as pure do no I/O and make the decisions. They take the time and all random
+//! numbers as arguments. `bus/`, the drivers and `link.rs` read the clock and do the network I/O.
 //!
-//! This crate does not depend on clusters, leases, setpoints or history. The lease check of the bus and the guard of each write decide
-//! whether a write may be sent. Samples are passed to the caller's sink.
+//! This crate does not depend on clusters, leases, setpoints or history. The lease check of the bus
+//! and the guard of each write decide whether a write may be sent. Samples are passed to the
+//! caller's sink.
 
 pub mod array;
 mod buffered;
@@ -51,8 +52,8 @@ mod undelivered;
 pub mod variable;
 
 pub use bus::{
-    BusFactory, BusHandle, BusOptions, BusSpec, BusStats, BusTask, DeviceStats, Milestones, SampleSink, ValueStatus, WriteEntry,
-    WriteReceipt, buses,
+    BusFactory, BusHandle, BusOptions, BusSpec, BusStats, BusTask, DeviceStats, Milestones,
+    SampleSink, ValueStatus, WriteEntry, WriteReceipt, buses,
 };
 pub use clock::{Clock, SystemClock};
 pub use descriptor::{Capabilities, Descriptor, capabilities, descriptor};

@@ -19,17 +19,37 @@ pub struct BusParts {
 
 impl BusParts {
     /// Creates the bus. `driver` is called once for each start of its task.
-    pub(crate) fn open<D: Driver + 'static>(self, driver: impl Fn(&BusSpec, Link) -> D + Send + Sync + 'static) -> (BusHandle, BusFactory) {
+    pub(crate) fn open<D: Driver + 'static>(
+        self,
+        driver: impl Fn(&BusSpec, Link) -> D + Send + Sync + 'static,
+    ) -> (BusHandle, BusFactory) {
         let link = link(&self.spec, &self.options);
-        BusHandle::open_with(move |spec| driver(spec, link.clone()), self.spec, self.options, self.sink, self.clock)
+        BusHandle::open_with(
+            move |spec| driver(spec, link.clone()),
+            self.spec,
+            self.options,
+            self.sink,
+            self.clock,
+        )
     }
 }
 
 impl BusHandle {
-    /// Creates a bus with the driver that its devices are configured with. The bus does nothing until a task from the factory runs.
+    /// Creates a bus with the driver that its devices are configured with. The bus does nothing
+    /// until a task from the factory runs.
     #[must_use]
-    pub fn open(spec: BusSpec, options: BusOptions, sink: Arc<dyn SampleSink>, clock: Arc<dyn Clock>) -> (Self, BusFactory) {
-        let (handle, factory) = descriptor::of_kind(spec.driver).open(BusParts { spec, sink, options, clock });
+    pub fn open(
+        spec: BusSpec,
+        options: BusOptions,
+        sink: Arc<dyn SampleSink>,
+        clock: Arc<dyn Clock>,
+    ) -> (Self, BusFactory) {
+        let (handle, factory) = descriptor::of_kind(spec.driver).open(BusParts {
+            spec,
+            sink,
+            options,
+            clock,
+        });
         (handle, factory.staggered())
     }
 }
@@ -42,7 +62,12 @@ fn link(spec: &BusSpec, options: &BusOptions) -> Link {
         epoch: options.epoch,
         node: options.node.clone(),
     });
-    Link { address: spec.address.clone(), source: options.source, write_timeout: options.write_timeout, gate }
+    Link {
+        address: spec.address.clone(),
+        source: options.source,
+        write_timeout: options.write_timeout,
+        gate,
+    }
 }
 
 /// Lists the variables of a server, over a connection of its own. It writes nothing.

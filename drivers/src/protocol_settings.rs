@@ -1,4 +1,5 @@
-//! A node's settings for individual protocols. A bus passes them to its driver without reading them.
+//! A node's settings for individual protocols. A bus passes them to its driver without reading
+//! them.
 
 use crate::computed::Calculator;
 use crate::mqtt::BrokerAccess;
@@ -24,8 +25,16 @@ impl ProtocolSettings {
 
     /// Returns the contents of one of the site's secrets, if a name is given.
     #[cfg(feature = "opcua")]
-    pub(crate) async fn secret(&self, name: Option<&labkeeper_model::Name>) -> Result<Option<String>, crate::DriverError> {
-        let Some((name, fetch)) = name.zip(self.mqtt.password.as_ref()) else { return Ok(None) };
-        fetch(Some(name.clone())).await.map(Some).map_err(crate::DriverError::permanent)
+    pub(crate) async fn secret(
+        &self,
+        name: Option<&labkeeper_model::Name>,
+    ) -> Result<Option<String>, crate::DriverError> {
+        let Some((name, fetch)) = name.zip(self.mqtt.password.as_ref()) else {
+            return Ok(None);
+        };
+        fetch(Some(name.clone()))
+            .await
+            .map(Some)
+            .map_err(crate::DriverError::permanent)
     }
 }

@@ -1,11 +1,12 @@
 //! Decides which request a bus sends next, or how long it waits.
 //!
-//! A device has one *poll group* for each interval at which its tags are read. Between two requests of a slow group, the device's faster
-//! groups can run.
+//! A device has one *poll group* for each interval at which its tags are read. Between two requests
+//! of a slow group, the device's faster groups can run.
 //!
-//! The request that has been due longest goes first. A poll with several requests is scheduled one request at a time, so a command waits
-//! for at most one request and its confirmation. A device that does not respond is retried only after its backoff. While other devices on
-//! the bus respond, all retries together use at most a quarter of the bus's time.
+//! The request that has been due longest goes first. A poll with several requests is scheduled one
+//! request at a time, so a command waits for at most one request and its confirmation. A device
+//! that does not respond is retried only after its backoff. While other devices on the bus respond,
+//! all retries together use at most a quarter of the bus's time.
 //!
 //! ```text
 //!             connected                    request due
@@ -16,7 +17,8 @@
 //!    └──────────────────────── connection lost ◄────────────────┘
 //! ```
 //!
-//! The caller passes in the time and the random numbers. This module does not depend on sockets, tags or values.
+//! The caller passes in the time and the random numbers. This module does not depend on sockets,
+//! tags or values.
 
 use crate::health::{Health, HealthState, OFFLINE_AFTER};
 use crate::poll_interval::{AdaptiveInterval, PollTiming};
@@ -24,16 +26,18 @@ use crate::schedule::{Schedule, Tick};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// A connection that has been idle this long is reopened before its next use. Devices commonly close connections after an idle time of one
-/// minute or more, and this is half of that. Without reopening, slow polls would find every second connection dead.
+/// A connection that has been idle this long is reopened before its next use. Devices commonly
+/// close connections after an idle time of one minute or more, and this is half of that. Without
+/// reopening, slow polls would find every second connection dead.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// After this idle time, the bus checks whether the peer has closed the connection. Devices that close idle connections wait at least
-/// several seconds. Busy connections avoid the system call.
+/// After this idle time, the bus checks whether the peer has closed the connection. Devices that
+/// close idle connections wait at least several seconds. Busy connections avoid the system call.
 const IDLE_CHECK_AFTER: Duration = Duration::from_secs(1);
-/// After a failed attempt that took time t, no retry starts for 3t. Retries therefore use at most a quarter of the time.
+/// After a failed attempt that took time t, no retry starts for 3t. Retries therefore use at most a
+/// quarter of the time.
 const RETRY_PAUSE_FACTOR: u32 = 3;
-/// The shortest pause between two priority jobs for offline devices. A refused connection fails at once, and would otherwise be attempted
-/// for every waiting job.
+/// The shortest pause between two priority jobs for offline devices. A refused connection fails at
+/// once, and would otherwise be attempted for every waiting job.
 const PRIORITY_PAUSE_MIN: Duration = Duration::from_millis(250);
 
 /// The next action of a bus.
@@ -78,7 +82,8 @@ struct GroupState {
     refused: bool,
     /// When the last poll completed, and whether one of its requests was refused.
     last_completed: Option<(Instant, bool)>,
-    /// The number of polls since the last complete one that a failure aborted after the device had responded.
+    /// The number of polls since the last complete one that a failure aborted after the device had
+    /// responded.
     aborted: u32,
 }
 
@@ -86,7 +91,17 @@ impl GroupState {
     fn new(device: usize, (period, requests): (Duration, usize), now: Instant) -> Self {
         let schedule = Schedule::new(period, now);
         let adaptive = AdaptiveInterval::new(schedule.period());
-        Self { device, schedule, adaptive, requests, cursor: 0, current_due: None, refused: false, last_completed: None, aborted: 0 }
+        Self {
+            device,
+            schedule,
+            adaptive,
+            requests,
+            cursor: 0,
+            current_due: None,
+            refused: false,
+            last_completed: None,
+            aborted: 0,
+        }
     }
 
     /// Returns the time from which this group has a request due.
@@ -129,14 +144,25 @@ pub(crate) struct Scheduler {
 }
 
 impl Scheduler {
-    /// Creates a scheduler. For each device, `plans` lists the period and the number of requests of its poll groups, fastest first. Groups
-    /// are numbered consecutively across all devices. All of them are due immediately.
-    pub(crate) fn new(plans: impl IntoIterator<Item = impl IntoIterator<Item = (Duration, usize)>>, now: Instant) -> Self {
+    /// Creates a scheduler. For each device, `plans` lists the period and the number of requests of
+    /// its poll groups, fastest first. Groups are numbered consecutively across all devices. All of
+    /// them are due immediately.
+    pub(crate) fn new(
+        plans: impl IntoIterator<Item = impl IntoIterator<Item = (Duration, usize)>>,
+        now: Instant,
+    ) -> Self {
         let (mut devices, mut groups) = (vec![], vec![]);
         for (device, plans) in plans.into_iter().enumerate() {
             let first = groups.len();
-            groups.extend(plans.into_iter().map(|plan| GroupState::new(device, plan, now)));
-            devices.push(DeviceState { health: Health::default(), groups: first..groups.len() });
+            groups.extend(
+                plans
+                    .into_iter()
+                    .map(|plan| GroupState::new(device, plan, now)),
+            );
+            devices.push(DeviceState {
+                health: Health::default(),
+                groups: first..groups.len(),
+            });
         }
         devices.shrink_to_fit();
         groups.shrink_to_fit();
@@ -155,26 +181,44 @@ impl Scheduler {
         }
     }
 
-    /// Shifts each group's schedule after its first poll by `phase`, a fraction (0 to 1) of its interval.
+    /// Shifts each group's schedule after its first poll by `phase`, a fraction (0 to 1) of its
+    /// interval.
     pub(crate) fn with_phase(self, phase: f64) -> Self {
         Self { phase, ..self }
     }
 
-    /// Aligns the polls to slots that are counted from `origin`; see [`Schedule::align`]. The first poll and retries are not aligned.
+    /// Aligns the polls to slots that are counted from `origin`; see [`Schedule::align`]. The first
+    /// poll and retries are not aligned.
     pub(crate) fn with_slots(self, origin: Instant) -> Self {
-        Self { slot_origin: Some(origin), ..self }
+        Self {
+            slot_origin: Some(origin),
+            ..self
+        }
     }
 
     /// Sets whether the driver keeps the connection alive.
     pub(crate) fn with_keep_alive(self, keep_alive: bool) -> Self {
-        Self { can_idle: !keep_alive, ..self }
+        Self {
+            can_idle: !keep_alive,
+            ..self
+        }
     }
 
-    /// Takes over the health and the schedules of the device `from` of a replaced bus. Returns the old and new index of each of its groups.
-    pub(crate) fn inherit(&mut self, old: &mut Self, from: usize, to: usize) -> Vec<(usize, usize)> {
+    /// Takes over the health and the schedules of the device `from` of a replaced bus. Returns the
+    /// old and new index of each of its groups.
+    pub(crate) fn inherit(
+        &mut self,
+        old: &mut Self,
+        from: usize,
+        to: usize,
+    ) -> Vec<(usize, usize)> {
         self.devices[to].health = old.devices[from].health.clone();
         self.retry_not_before = old.retry_not_before;
-        let groups: Vec<_> = old.devices[from].groups.clone().zip(self.devices[to].groups.clone()).collect();
+        let groups: Vec<_> = old.devices[from]
+            .groups
+            .clone()
+            .zip(self.devices[to].groups.clone())
+            .collect();
         for &(old_group, group) in &groups {
             std::mem::swap(&mut self.groups[group], &mut old.groups[old_group]);
             self.groups[group].device = to;
@@ -191,17 +235,32 @@ impl Scheduler {
     /// Returns what the bus should do at `now`.
     pub(crate) fn next(&self, now: Instant) -> BusAction {
         let is_ready = |group: &usize| self.ready_at(*group).is_some_and(|at| at <= now);
-        // Among the ready groups, choose the one that has been due longest, even if it was throttled for part of that time.
-        let longest_due = |candidates: Range<usize>| candidates.filter(is_ready).min_by_key(|group| self.groups[*group].due_since());
+        // Among the ready groups, choose the one that has been due longest, even if it was
+        // throttled for part of that time.
+        let longest_due = |candidates: Range<usize>| {
+            candidates
+                .filter(is_ready)
+                .min_by_key(|group| self.groups[*group].due_since())
+        };
         let Some(mut group) = longest_due(0..self.groups.len()) else {
-            return BusAction::Wait { until: (0..self.groups.len()).filter_map(|group| self.ready_at(group)).min() };
+            return BusAction::Wait {
+                until: (0..self.groups.len())
+                    .filter_map(|group| self.ready_at(group))
+                    .min(),
+            };
         };
         if group == self.last_group {
-            group = longest_due(self.devices[self.groups[group].device].groups.start..group).unwrap_or(group);
+            group = longest_due(self.devices[self.groups[group].device].groups.start..group)
+                .unwrap_or(group);
         }
         match self.link {
-            LinkState::Down { retry_at } if retry_at > now => BusAction::Wait { until: Some(retry_at) },
-            _ if self.is_up(now) => BusAction::Read { group, request: self.groups[group].cursor },
+            LinkState::Down { retry_at } if retry_at > now => BusAction::Wait {
+                until: Some(retry_at),
+            },
+            _ if self.is_up(now) => BusAction::Read {
+                group,
+                request: self.groups[group].cursor,
+            },
             _ => BusAction::Connect,
         }
     }
@@ -211,18 +270,23 @@ impl Scheduler {
         matches!(self.link, LinkState::Up { used_at } if !self.can_idle || now.saturating_duration_since(used_at) < IDLE_MAX)
     }
 
-    /// Returns whether the connection has been idle long enough that the peer may have closed it on purpose.
+    /// Returns whether the connection has been idle long enough that the peer may have closed it on
+    /// purpose.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         matches!(self.link, LinkState::Up { used_at } if self.can_idle && now.saturating_duration_since(used_at) >= IDLE_CHECK_AFTER)
     }
 
-    /// Returns the time until which commands for the device should fail immediately, because the connection or the device is down and in
-    /// backoff. Commands also respect the limit of a quarter of the bus's time for retries. A flood of commands for a dead device therefore
+    /// Returns the time until which commands for the device should fail immediately, because the
+    /// connection or the device is down and in backoff. Commands also respect the limit of a
+    /// quarter of the bus's time for retries. A flood of commands for a dead device therefore
     /// cannot block the other devices.
     pub(crate) fn unavailable_until(&self, device: usize, now: Instant) -> Option<Instant> {
         let health = &self.devices[device].health;
         let throttled_until = self.is_throttled(device).then_some(self.retry_not_before);
-        let device_retry = health.retry_at().max(throttled_until).filter(|_| health.state() == HealthState::Offline);
+        let device_retry = health
+            .retry_at()
+            .max(throttled_until)
+            .filter(|_| health.state() == HealthState::Offline);
         let link_retry = match self.link {
             LinkState::Down { retry_at } => Some(retry_at),
             LinkState::Up { .. } => None,
@@ -230,20 +294,37 @@ impl Scheduler {
         link_retry.max(device_retry).filter(|at| *at > now)
     }
 
-    /// Returns when a priority job for the device may start. It ignores the backoff, and waits only after a failed priority job.
+    /// Returns when a priority job for the device may start. It ignores the backoff, and waits only
+    /// after a failed priority job.
     pub(crate) fn priority_ready_at(&self, device: usize, now: Instant) -> Instant {
-        if self.devices[device].health.state() == HealthState::Offline { self.priority_not_before } else { now }
-    }
-
-    /// Records the end of a priority job. Those of a dead device must leave most of the bus's time to the devices that respond.
-    pub(crate) fn record_priority_attempt(&mut self, device: usize, started: Instant, ended: Instant) {
-        if self.is_failing(device) {
-            let factor = if self.is_throttled(device) { RETRY_PAUSE_FACTOR } else { 0 };
-            self.priority_not_before = ended + (ended.saturating_duration_since(started) * factor).max(PRIORITY_PAUSE_MIN);
+        if self.devices[device].health.state() == HealthState::Offline {
+            self.priority_not_before
+        } else {
+            now
         }
     }
 
-    /// Starts the next request of a group. For the first request of a poll, returns the poll's tick and whether it is late.
+    /// Records the end of a priority job. Those of a dead device must leave most of the bus's time
+    /// to the devices that respond.
+    pub(crate) fn record_priority_attempt(
+        &mut self,
+        device: usize,
+        started: Instant,
+        ended: Instant,
+    ) {
+        if self.is_failing(device) {
+            let factor = if self.is_throttled(device) {
+                RETRY_PAUSE_FACTOR
+            } else {
+                0
+            };
+            self.priority_not_before =
+                ended + (ended.saturating_duration_since(started) * factor).max(PRIORITY_PAUSE_MIN);
+        }
+    }
+
+    /// Starts the next request of a group. For the first request of a poll, returns the poll's tick
+    /// and whether it is late.
     pub(crate) fn begin_request(&mut self, group: usize, now: Instant) -> Option<(Tick, bool)> {
         self.last_group = group;
         let group = &mut self.groups[group];
@@ -259,7 +340,9 @@ impl Scheduler {
     /// Records the response to a poll request. `refused` means that the response was a refusal.
     pub(crate) fn record_response(&mut self, group: usize, refused: bool, now: Instant) {
         self.mark_used(now);
-        self.devices[self.groups[group].device].health.record_response();
+        self.devices[self.groups[group].device]
+            .health
+            .record_response();
         self.advance(group, refused);
     }
 
@@ -272,10 +355,14 @@ impl Scheduler {
     /// Completes the poll if it has no requests left, and returns its effect on the interval.
     pub(crate) fn complete_poll(&mut self, index: usize, now: Instant) -> Option<PollTiming> {
         let group = Some(&mut self.groups[index]).filter(|group| group.cursor >= group.requests)?;
-        // Time spent waiting for other groups' requests counts towards an overrun. Time spent waiting for this group's previous poll does
-        // not.
-        let earliest_start = group.current_due.max(group.last_completed.map(|(at, _)| at));
-        let timing = group.adaptive.record_poll(earliest_start.map_or(Duration::ZERO, |at| now.saturating_duration_since(at)));
+        // Time spent waiting for other groups' requests counts towards an overrun. Time spent
+        // waiting for this group's previous poll does not.
+        let earliest_start = group
+            .current_due
+            .max(group.last_completed.map(|(at, _)| at));
+        let timing = group.adaptive.record_poll(
+            earliest_start.map_or(Duration::ZERO, |at| now.saturating_duration_since(at)),
+        );
         if let Some(interval) = timing.changed {
             group.schedule.set_period(interval);
         }
@@ -290,35 +377,44 @@ impl Scheduler {
         Some(timing)
     }
 
-    /// Ends a poll and updates the device's health. For a group without requests, being scheduled on an open connection counts as a
-    /// successful poll, although no data was exchanged.
+    /// Ends a poll and updates the device's health. For a group without requests, being scheduled
+    /// on an open connection counts as a successful poll, although no data was exchanged.
     pub(crate) fn end_poll(&mut self, group: usize, now: Instant) {
         self.end_poll_without_health(group, now);
         let device = &mut self.devices[self.groups[group].device];
-        device
-            .health
-            .record_complete_poll(self.groups[device.groups.clone()].iter().any(|group| matches!(group.last_completed, Some((_, true)))));
+        device.health.record_complete_poll(
+            self.groups[device.groups.clone()]
+                .iter()
+                .any(|group| matches!(group.last_completed, Some((_, true)))),
+        );
     }
 
-    /// Ends a poll without updating the device's health. Used for a group without requests when other groups of the device have requests.
+    /// Ends a poll without updating the device's health. Used for a group without requests when
+    /// other groups of the device have requests.
     pub(crate) fn end_poll_without_health(&mut self, group: usize, now: Instant) {
         let group = &mut self.groups[group];
-        (group.current_due, group.cursor, group.last_completed) = (None, 0, Some((now, group.refused)));
+        (group.current_due, group.cursor, group.last_completed) =
+            (None, 0, Some((now, group.refused)));
         group.aborted = 0;
     }
 
     /// Returns whether every group of the device has completed a poll.
     pub(crate) fn is_read(&self, device: usize) -> bool {
-        self.groups[self.devices[device].groups.clone()].iter().all(|group| group.last_completed.is_some())
+        self.groups[self.devices[device].groups.clone()]
+            .iter()
+            .all(|group| group.last_completed.is_some())
     }
 
-    /// Records the response to a command. If the device was failing, it is polled again immediately.
+    /// Records the response to a command. If the device was failing, it is polled again
+    /// immediately.
     pub(crate) fn record_command_response(&mut self, device: usize, now: Instant) {
         self.mark_used(now);
         let device = &mut self.devices[device];
         if device.health.is_failing() {
             device.health.record_response();
-            self.groups[device.groups.clone()].iter_mut().for_each(|group| group.postpone(now));
+            self.groups[device.groups.clone()]
+                .iter_mut()
+                .for_each(|group| group.postpone(now));
         }
     }
 
@@ -327,19 +423,31 @@ impl Scheduler {
         self.groups[group].postpone(at);
     }
 
-    /// Records that a device did not respond: aborts its polls and starts its backoff. The attempt occupied the line from `started` to
-    /// `ended`.
-    pub(crate) fn record_failure(&mut self, device: usize, started: Instant, ended: Instant, jitter: f64) {
+    /// Records that a device did not respond: aborts its polls and starts its backoff. The attempt
+    /// occupied the line from `started` to `ended`.
+    pub(crate) fn record_failure(
+        &mut self,
+        device: usize,
+        started: Instant,
+        ended: Instant,
+        jitter: f64,
+    ) {
         let device = &mut self.devices[device];
         if !device.health.is_failing() {
-            for group in self.groups[device.groups.clone()].iter_mut().filter(|group| group.current_due.is_some()) {
+            for group in self.groups[device.groups.clone()]
+                .iter_mut()
+                .filter(|group| group.current_due.is_some())
+            {
                 group.aborted = group.aborted.saturating_add(1);
             }
         }
         let retry_at = device.health.record_failure(ended, jitter);
-        self.groups[device.groups.clone()].iter_mut().for_each(|group| group.postpone(retry_at));
+        self.groups[device.groups.clone()]
+            .iter_mut()
+            .for_each(|group| group.postpone(retry_at));
         self.mark_used(ended);
-        self.retry_not_before = ended + ended.saturating_duration_since(started) * RETRY_PAUSE_FACTOR;
+        self.retry_not_before =
+            ended + ended.saturating_duration_since(started) * RETRY_PAUSE_FACTOR;
     }
 
     /// Records that the connection was opened.
@@ -348,14 +456,17 @@ impl Scheduler {
         self.link_health.record_complete_poll(false);
     }
 
-    /// Records that the connection could not be opened. No device is polled before the next attempt.
+    /// Records that the connection could not be opened. No device is polled before the next
+    /// attempt.
     pub(crate) fn record_connect_failure(&mut self, now: Instant, jitter: f64) {
         let retry_at = self.link_health.record_failure(now, jitter);
         self.link = LinkState::Down { retry_at };
         for device in &mut self.devices {
             device.health.record_failure(now, jitter);
         }
-        self.groups.iter_mut().for_each(|group| group.postpone(retry_at));
+        self.groups
+            .iter_mut()
+            .for_each(|group| group.postpone(retry_at));
     }
 
     /// Records that the connection was lost. It may be reopened immediately.
@@ -363,16 +474,24 @@ impl Scheduler {
         self.link = LinkState::Down { retry_at: now };
     }
 
-    /// Updates the number of requests of a group after replanning. The requests before the current one must be unchanged.
+    /// Updates the number of requests of a group after replanning. The requests before the current
+    /// one must be unchanged.
     pub(crate) fn set_request_count(&mut self, group: usize, requests: usize) {
         self.groups[group].requests = requests;
     }
 
-    /// Returns the health of a device. A device whose polls never complete is offline, even if it responds to some of their requests.
+    /// Returns the health of a device. A device whose polls never complete is offline, even if it
+    /// responds to some of their requests.
     pub(crate) fn health(&self, device: usize) -> HealthState {
         let device = &self.devices[device];
-        let never_completes = self.groups[device.groups.clone()].iter().any(|group| group.aborted >= OFFLINE_AFTER);
-        if never_completes { HealthState::Offline } else { device.health.state() }
+        let never_completes = self.groups[device.groups.clone()]
+            .iter()
+            .any(|group| group.aborted >= OFFLINE_AFTER);
+        if never_completes {
+            HealthState::Offline
+        } else {
+            device.health.state()
+        }
     }
 
     /// Returns whether the device's last request or connection attempt failed.
@@ -382,7 +501,9 @@ impl Scheduler {
 
     /// Returns the effective interval of the device's fastest poll group.
     pub(crate) fn interval(&self, device: usize) -> Duration {
-        self.groups[self.devices[device].groups.start].adaptive.interval()
+        self.groups[self.devices[device].groups.start]
+            .adaptive
+            .interval()
     }
 
     /// Returns the health of the connection.
@@ -390,16 +511,26 @@ impl Scheduler {
         self.link_health.state()
     }
 
-    /// Returns the time from which the group may use the bus. It is in the future if the group must wait.
+    /// Returns the time from which the group may use the bus. It is in the future if the group must
+    /// wait.
     fn ready_at(&self, group: usize) -> Option<Instant> {
         let group = &self.groups[group];
         let due = group.due_since()?;
-        Some(if self.is_throttled(group.device) { due.max(self.retry_not_before) } else { due })
+        Some(if self.is_throttled(group.device) {
+            due.max(self.retry_not_before)
+        } else {
+            due
+        })
     }
 
-    /// Returns whether the device is failing while others respond. It must then leave most of the bus's time to them.
+    /// Returns whether the device is failing while others respond. It must then leave most of the
+    /// bus's time to them.
     fn is_throttled(&self, device: usize) -> bool {
-        let others_respond = || self.groups.iter().any(|other| !self.devices[other.device].health.is_failing() && other.requests > 0);
+        let others_respond = || {
+            self.groups
+                .iter()
+                .any(|other| !self.devices[other.device].health.is_failing() && other.requests > 0)
+        };
         self.devices[device].health.is_failing() && others_respond()
     }
 

@@ -1,4 +1,5 @@
-//! The last check before a write is sent. Calls the write's guard, and records when the write was checked and sent.
+//! The last check before a write is sent. Calls the write's guard, and records when the write was
+//! checked and sent.
 //!
 //! ```text
 //!              check fails
@@ -8,11 +9,13 @@
 //!    └─ check passes and the socket accepts the frame ─► sent: the device may have received it
 //! ```
 //!
-//! A driver runs the check once the socket can accept the whole frame, and then sends the frame without awaiting anything. Otherwise the
-//! lease could expire after the check. With one await in between, half of all writes on an idle host were sent a third of a millisecond
-//! after the check. On a loaded host, some were sent 40 ms after it.
+//! A driver runs the check once the socket can accept the whole frame, and then sends the frame
+//! without awaiting anything. Otherwise the lease could expire after the check. With one await in
+//! between, half of all writes on an idle host were sent a third of a millisecond after the check.
+//! On a loaded host, some were sent 40 ms after it.
 //!
-//! The caller supplies the guard and the driver supplies the frame, so this module does not depend on leases or sockets.
+//! The caller supplies the guard and the driver supplies the frame, so this module does not depend
+//! on leases or sockets.
 
 use crate::clock::Clock;
 use labkeeper_model::Timestamp;
@@ -22,8 +25,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Decides whether a write may be sent. It is called immediately before each attempt to send the frame, and must not block. The error is
-/// the caller's reason for refusing.
+/// Decides whether a write may be sent. It is called immediately before each attempt to send the
+/// frame, and must not block. The error is the caller's reason for refusing.
 pub type WriteGuard = Box<dyn Fn() -> Result<(), String> + Send>;
 
 /// Marks a time that is not set yet. The boot clock never reaches this value.
@@ -36,7 +39,8 @@ struct Conditions {
     deadline: Option<Timestamp>,
 }
 
-/// The permission to send one write, and the record of whether it was sent. Shared by the waiting caller and the driver.
+/// The permission to send one write, and the record of whether it was sent. Shared by the waiting
+/// caller and the driver.
 pub struct SendPermit {
     guard: Mutex<WriteGuard>,
     each_send: Mutex<Conditions>,
@@ -65,13 +69,23 @@ impl SendPermit {
     }
 
     /// Adds conditions that every check applies.
-    pub(crate) fn for_each_send(self, guard: Option<WriteGuard>, deadline: Option<Timestamp>) -> Self {
-        Self { each_send: Mutex::new(Conditions { guard, deadline }), ..self }
+    pub(crate) fn for_each_send(
+        self,
+        guard: Option<WriteGuard>,
+        deadline: Option<Timestamp>,
+    ) -> Self {
+        Self {
+            each_send: Mutex::new(Conditions { guard, deadline }),
+            ..self
+        }
     }
 
     /// Adds conditions that apply until [`Self::mark_started`].
     pub(crate) fn for_start(self, guard: Option<WriteGuard>, deadline: Option<Timestamp>) -> Self {
-        Self { start: Mutex::new(Conditions { guard, deadline }), ..self }
+        Self {
+            start: Mutex::new(Conditions { guard, deadline }),
+            ..self
+        }
     }
 
     /// Records that a step of an action is running.
@@ -81,21 +95,43 @@ impl SendPermit {
 
     /// Returns the time until the deadline, or the longest duration if there is none.
     pub(crate) fn time_left(&self) -> Duration {
-        let deadline = [&self.each_send, &self.start].into_iter().filter_map(|conditions| conditions.lock().deadline).min();
-        deadline
-            .map_or(Duration::MAX, |deadline| Duration::from_nanos(deadline.0.saturating_sub(self.clock.now().0).try_into().unwrap_or(0)))
+        let deadline = [&self.each_send, &self.start]
+            .into_iter()
+            .filter_map(|conditions| conditions.lock().deadline)
+            .min();
+        deadline.map_or(Duration::MAX, |deadline| {
+            Duration::from_nanos(
+                deadline
+                    .0
+                    .saturating_sub(self.clock.now().0)
+                    .try_into()
+                    .unwrap_or(0),
+            )
+        })
     }
 
     fn decide(&self) -> Result<(), String> {
-        // The conditions can wait for the lock of the replicated state, so the lease is checked after them.
-        let check = |conditions: &Mutex<Conditions>| conditions.lock().guard.as_ref().map_or(Ok(()), |guard| guard());
+        // The conditions can wait for the lock of the replicated state, so the lease is checked
+        // after them.
+        let check = |conditions: &Mutex<Conditions>| {
+            conditions
+                .lock()
+                .guard
+                .as_ref()
+                .map_or(Ok(()), |guard| guard())
+        };
         let conditions = check(&self.each_send).and_then(|()| check(&self.start));
-        // The site time has a lock too, so the rest of the time until the deadline is measured on the boot clock.
+        // The site time has a lock too, so the rest of the time until the deadline is measured on
+        // the boot clock.
         let (since_ns, time_left) = (self.clock.boot_ns(), self.time_left());
         (self.guard.lock())()?;
         conditions?;
         let elapsed = Duration::from_nanos(self.clock.boot_ns().saturating_sub(since_ns));
-        if elapsed >= time_left { Err("the deadline has passed".to_owned()) } else { Ok(()) }
+        if elapsed >= time_left {
+            Err("the deadline has passed".to_owned())
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks whether the frame may be passed to the socket right now. A refusal is final.
@@ -104,11 +140,19 @@ impl SendPermit {
         if self.refusal.get().is_some() {
             return false;
         }
-        // Store the time before the guard reads its own clock, so that the recorded time is never later than the checked time.
-        self.checked_ns.store(self.clock.boot_ns(), Ordering::Release);
+        // Store the time before the guard reads its own clock, so that the recorded time is never
+        // later than the checked time.
+        self.checked_ns
+            .store(self.clock.boot_ns(), Ordering::Release);
         let abandoned = self.abandoned.load(Ordering::Acquire);
-        let result = if abandoned { Err("the caller stopped waiting".to_owned()) } else { self.decide() };
-        result.map_err(|reason| self.refusal.get_or_init(|| reason)).is_ok()
+        let result = if abandoned {
+            Err("the caller stopped waiting".to_owned())
+        } else {
+            self.decide()
+        };
+        result
+            .map_err(|reason| self.refusal.get_or_init(|| reason))
+            .is_ok()
     }
 
     /// Records that the socket accepted all or part of the frame.
@@ -116,7 +160,8 @@ impl SendPermit {
         self.sent_ns.store(self.clock.boot_ns(), Ordering::Release);
     }
 
-    /// Records that the caller has stopped waiting. If the write has not been sent yet, it never will be.
+    /// Records that the caller has stopped waiting. If the write has not been sent yet, it never
+    /// will be.
     pub fn abandon(&self) {
         self.abandoned.store(true, Ordering::Release);
     }
@@ -151,7 +196,11 @@ impl fmt::Debug for SendPermit {
         let refusal = self.refusal();
         let checked = self.checked_ns();
         let sent = self.sent_ns();
-        f.debug_struct("SendPermit").field("refusal", &refusal).field("checked_ns", &checked).field("sent_ns", &sent).finish()
+        f.debug_struct("SendPermit")
+            .field("refusal", &refusal)
+            .field("checked_ns", &checked)
+            .field("sent_ns", &sent)
+            .finish()
     }
 }
 
@@ -167,7 +216,10 @@ mod tests {
     #[test]
     fn allowed_write_records_check_time_before_send_time() {
         let permit = permit_with(|| Ok(()));
-        assert_eq!((permit.checked_ns(), permit.sent_ns(), permit.was_sent()), (None, None, false));
+        assert_eq!(
+            (permit.checked_ns(), permit.sent_ns(), permit.was_sent()),
+            (None, None, false)
+        );
         assert!(permit.check());
         assert!(!permit.was_sent(), "the check alone sends nothing");
         permit.mark_sent();
@@ -181,7 +233,10 @@ mod tests {
         let permit = permit_with(move || results.lock().remove(0));
         assert!(permit.check());
         assert!(!permit.check());
-        assert!(!permit.check(), "a refusal is final, even if the guard would now allow the write");
+        assert!(
+            !permit.check(),
+            "a refusal is final, even if the guard would now allow the write"
+        );
         assert_eq!(permit.refusal(), Some("the lease has ended"));
         assert!(!permit.was_sent());
     }
@@ -197,8 +252,14 @@ mod tests {
                 permit().for_each_send(blocked(), None),
                 permit().for_each_send(None, past),
             ];
-            permits.iter().filter(|_| is_started).for_each(SendPermit::mark_started);
-            assert_eq!(permits.map(|permit| permit.check()), [is_started, is_started, false, false]);
+            permits
+                .iter()
+                .filter(|_| is_started)
+                .for_each(SendPermit::mark_started);
+            assert_eq!(
+                permits.map(|permit| permit.check()),
+                [is_started, is_started, false, false]
+            );
         }
     }
 
@@ -211,8 +272,14 @@ mod tests {
                 lease.store(false, Ordering::SeqCst);
                 result.clone()
             });
-            let permit = permit_with(move || if has_lease.load(Ordering::SeqCst) { Ok(()) } else { Err("the lease has ended".to_owned()) })
-                .for_each_send(Some(slow_condition), None);
+            let permit = permit_with(move || {
+                if has_lease.load(Ordering::SeqCst) {
+                    Ok(())
+                } else {
+                    Err("the lease has ended".to_owned())
+                }
+            })
+            .for_each_send(Some(slow_condition), None);
             assert!(!permit.check());
             assert_eq!(permit.refusal(), Some("the lease has ended"));
         }
@@ -234,12 +301,26 @@ mod tests {
 
     #[test]
     fn lease_or_deadline_that_ends_while_the_site_time_is_read_refuses_the_write() {
-        for (lease_ns, deadline_ns, refusal) in [(11, 11, None), (10, 11, Some("no lease")), (11, 10, Some("the deadline has passed"))] {
+        for (lease_ns, deadline_ns, refusal) in [
+            (11, 11, None),
+            (10, 11, Some("no lease")),
+            (11, 10, Some("the deadline has passed")),
+        ] {
             let clock = Arc::new(SlowClock::default());
             let lease_clock = Arc::clone(&clock);
-            let lease_check = move || if lease_clock.boot_ns() < lease_ns { Ok(()) } else { Err("no lease".to_owned()) };
-            let permit = SendPermit::new(Box::new(lease_check), clock).for_each_send(None, Some(Timestamp(deadline_ns)));
-            assert_eq!((permit.check(), permit.refusal()), (refusal.is_none(), refusal));
+            let lease_check = move || {
+                if lease_clock.boot_ns() < lease_ns {
+                    Ok(())
+                } else {
+                    Err("no lease".to_owned())
+                }
+            };
+            let permit = SendPermit::new(Box::new(lease_check), clock)
+                .for_each_send(None, Some(Timestamp(deadline_ns)));
+            assert_eq!(
+                (permit.check(), permit.refusal()),
+                (refusal.is_none(), refusal)
+            );
         }
     }
 

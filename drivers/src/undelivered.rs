@@ -1,5 +1,6 @@
-//! Counts the updates that were still queued when their connection was dropped. The queue and its driver share the counts, because an
-//! error or a dropped future destroys a connection without returning it.
+//! Counts the updates that were still queued when their connection was dropped. The queue and its
+//! driver share the counts, because an error or a dropped future destroys a connection without
+//! returning it.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -1,9 +1,12 @@
-//! Creates a node's automatic backups. Each backup is written, verified and given its final name before the oldest one is deleted.
+//! Creates a node's automatic backups. Each backup is written, verified and given its final name
+//! before the oldest one is deleted.
 //!
-//! The next due time is derived from the file names, so restarts do not change the number of backups. The directory may be shared, so only
-//! files that match this node's naming pattern are deleted.
+//! The next due time is derived from the file names, so restarts do not change the number of
+//! backups. The directory may be shared, so only files that match this node's naming pattern are
+//! deleted.
 //!
-//! With `history_dir`, each round also copies the history files that have been finished since the last round.
+//! With `history_dir`, each round also copies the history files that have been finished since the
+//! last round.
 
 use crate::reserve;
 use labkeeper_api::status::StatusSource;
@@ -22,17 +25,20 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-/// The interval between checks for a due backup, and the delay before the first one. The delay keeps startup fast, and a failure is logged
-/// once a minute.
+/// The interval between checks for a due backup, and the delay before the first one. The delay
+/// keeps startup fast, and a failure is logged once a minute.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// The time after which a backup is reported as hung. Writing 35 MB to a network share at 2 Mbit/s and reading it back takes five minutes.
+/// The time after which a backup is reported as hung. Writing 35 MB to a network share at 2 Mbit/s
+/// and reading it back takes five minutes.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
-/// The pause before each probe of a directory whose operation is still running. Most backups end sooner, and need no probe.
+/// The pause before each probe of a directory whose operation is still running. Most backups end
+/// sooner, and need no probe.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// The time after which a probe counts as hung. At 2 Mbit/s, each of its four requests may wait 4 s behind a megabyte of the backup.
+/// The time after which a probe counts as hung. At 2 Mbit/s, each of its four requests may wait 4 s
+/// behind a megabyte of the backup.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long one round keeps starting new copies of history files. This keeps the first copy of a large history from delaying the state
-/// backups.
+/// How long one round keeps starting new copies of history files. This keeps the first copy of a
+/// large history from delaying the state backups.
 const COPY_TIME_BUDGET: Duration = Duration::from_secs(60);
 const FILE_NAME_TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
@@ -40,7 +46,12 @@ const FILE_NAME_TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 pub(crate) type BackupAlarm = watch::Sender<Option<(bool, String)>>;
 
 /// Creates backups until the task is cancelled.
-pub(crate) async fn run(config: Arc<NodeConfig>, status: Arc<StatusSource>, alarm: BackupAlarm, ctx: Context) -> Result<(), ChildError> {
+pub(crate) async fn run(
+    config: Arc<NodeConfig>,
+    status: Arc<StatusSource>,
+    alarm: BackupAlarm,
+    ctx: Context,
+) -> Result<(), ChildError> {
     ctx.ready();
     let (dir, interval) = (config.backup.dir.display(), config.backup.every);
     let backup_loop = async {
@@ -52,20 +63,35 @@ pub(crate) async fn run(config: Arc<NodeConfig>, status: Arc<StatusSource>, alar
             if status.cluster.read(|machine| machine.site_id().is_none()) {
                 continue;
             }
-            let result = report_if_hung(back_up_if_due(&config, &status), &config.backup.dir, &alarm).await;
-            let backup_error = result.err().map(|error| format!("cannot create a backup in {dir}: {error}"));
-            let result = report_if_hung(copy_audit(&config, &status, &mut audit_copied_for), &config.backup.dir, &alarm).await;
-            let audit_error = result.err().map(|error| format!("cannot copy the audit archive to {dir}: {error}"));
+            let result =
+                report_if_hung(back_up_if_due(&config, &status), &config.backup.dir, &alarm).await;
+            let backup_error = result
+                .err()
+                .map(|error| format!("cannot create a backup in {dir}: {error}"));
+            let result = report_if_hung(
+                copy_audit(&config, &status, &mut audit_copied_for),
+                &config.backup.dir,
+                &alarm,
+            )
+            .await;
+            let audit_error = result
+                .err()
+                .map(|error| format!("cannot copy the audit archive to {dir}: {error}"));
             let copy_error = match &config.backup.history_dir {
                 Some(dir) => {
-                    let copied = report_if_hung(copy_history(dir, &config, &status), dir, &alarm).await;
+                    let copied =
+                        report_if_hung(copy_history(dir, &config, &status), dir, &alarm).await;
                     if matches!(copied, Ok(true)) {
                         last_complete = Instant::now();
                     }
-                    let is_behind = last_complete.elapsed() > interval.saturating_mul(2).max(BACKUP_TIMEOUT);
-                    let behind = is_behind.then(|| "copying has not caught up with the recorded history".to_owned());
+                    let is_behind =
+                        last_complete.elapsed() > interval.saturating_mul(2).max(BACKUP_TIMEOUT);
+                    let behind = is_behind
+                        .then(|| "copying has not caught up with the recorded history".to_owned());
                     let cause = copied.err().map(|error| error.to_string()).or(behind);
-                    cause.map(|cause| format!("the history cannot be copied to {}: {cause}", dir.display()))
+                    cause.map(|cause| {
+                        format!("the history cannot be copied to {}: {cause}", dir.display())
+                    })
                 }
                 None => None,
             };
@@ -75,7 +101,12 @@ pub(crate) async fn run(config: Arc<NodeConfig>, status: Arc<StatusSource>, alar
                 .chain(&copy_error)
                 .for_each(|error| tracing::warn!(code = %ErrorCode::BackupFailed, "{error}"));
             let is_old = is_older(*status.last_backup.lock(), interval.saturating_mul(2));
-            let failures: Vec<String> = backup_error.filter(|_| is_old).into_iter().chain(audit_error).chain(copy_error).collect();
+            let failures: Vec<String> = backup_error
+                .filter(|_| is_old)
+                .into_iter()
+                .chain(audit_error)
+                .chain(copy_error)
+                .collect();
             alarm.send_replace(Some((!failures.is_empty(), alarm_text(&failures))));
         }
     };
@@ -83,8 +114,8 @@ pub(crate) async fn run(config: Arc<NodeConfig>, status: Arc<StatusSource>, alar
     Ok(())
 }
 
-/// Waits for an operation on a directory, and raises the alarm if it hangs. It does not retry, because that would only block another
-/// thread.
+/// Waits for an operation on a directory, and raises the alarm if it hangs. It does not retry,
+/// because that would only block another thread.
 async fn report_if_hung<T>(work: impl Future<Output = T>, dir: &Path, alarm: &BackupAlarm) -> T {
     let probe = || {
         let dir = dir.to_owned();
@@ -95,11 +126,18 @@ async fn report_if_hung<T>(work: impl Future<Output = T>, dir: &Path, alarm: &Ba
         done = &mut work => return done,
         () = wait_until_hung(probe) => {}
     }
-    alarm.send_replace(Some((true, alarm_text(&[format!("access to {} has timed out: check the disk or its mount", dir.display())]))));
+    alarm.send_replace(Some((
+        true,
+        alarm_text(&[format!(
+            "access to {} has timed out: check the disk or its mount",
+            dir.display()
+        )]),
+    )));
     work.await
 }
 
-/// Returns when a probe gets no response, or after [`BACKUP_TIMEOUT`]. The probes distinguish a hung disk from a long operation.
+/// Returns when a probe gets no response, or after [`BACKUP_TIMEOUT`]. The probes distinguish a
+/// hung disk from a long operation.
 async fn wait_until_hung<F: Future>(probe: impl Fn() -> F) {
     let deadline = tokio::time::Instant::now() + BACKUP_TIMEOUT;
     while tokio::time::Instant::now() < deadline {
@@ -110,8 +148,8 @@ async fn wait_until_hung<F: Future>(probe: impl Fn() -> F) {
     }
 }
 
-/// Joins the failures and truncates the text. The state machine rejects an overlong alarm text, and two paths with their errors can exceed
-/// the limit.
+/// Joins the failures and truncates the text. The state machine rejects an overlong alarm text, and
+/// two paths with their errors can exceed the limit.
 fn alarm_text(failures: &[String]) -> String {
     let mut text = failures.join("; ");
     while text.len() > MESSAGE_LEN_MAX {
@@ -120,8 +158,13 @@ fn alarm_text(failures: &[String]) -> String {
     text
 }
 
-/// Copies the audit archive once after each backup. `copied_for` is the time of the backup for which that has succeeded.
-async fn copy_audit(config: &NodeConfig, status: &StatusSource, copied_for: &mut Option<Timestamp>) -> io::Result<()> {
+/// Copies the audit archive once after each backup. `copied_for` is the time of the backup for
+/// which that has succeeded.
+async fn copy_audit(
+    config: &NodeConfig,
+    status: &StatusSource,
+    copied_for: &mut Option<Timestamp>,
+) -> io::Result<()> {
     let newest = *status.last_backup.lock();
     if newest != *copied_for {
         let (cluster, config) = (status.cluster.clone(), config.clone());
@@ -131,61 +174,110 @@ async fn copy_audit(config: &NodeConfig, status: &StatusSource, copied_for: &mut
     Ok(())
 }
 
-/// Copies history files to `dir/SITE/NODE`, so that nodes and sites can share a directory. Returns whether all files have a copy.
+/// Copies history files to `dir/SITE/NODE`, so that nodes and sites can share a directory. Returns
+/// whether all files have a copy.
 async fn copy_history(dir: &Path, config: &NodeConfig, status: &StatusSource) -> io::Result<bool> {
-    if dir.starts_with(&config.data_dir) && run_blocking(|| reserve::is_low_on_space(&config.data_dir)) {
-        return Err(io::Error::other("the remaining disk space is reserved for the log"));
+    if dir.starts_with(&config.data_dir)
+        && run_blocking(|| reserve::is_low_on_space(&config.data_dir))
+    {
+        return Err(io::Error::other(
+            "the remaining disk space is reserved for the log",
+        ));
     }
-    let Some(site) = status.cluster.read(labkeeper_machine::Machine::first_site_id) else { return Ok(false) };
-    let dir = dir.join(CommandId(site).to_string()).join(config.name.as_str());
+    let Some(site) = status
+        .cluster
+        .read(labkeeper_machine::Machine::first_site_id)
+    else {
+        return Ok(false);
+    };
+    let dir = dir
+        .join(CommandId(site).to_string())
+        .join(config.name.as_str());
     let recorder = status.recorder.clone();
     let started = Instant::now();
-    spawn_blocking(move || recorder.copy_files(&dir, || started.elapsed() > COPY_TIME_BUDGET)).await?
+    spawn_blocking(move || recorder.copy_files(&dir, || started.elapsed() > COPY_TIME_BUDGET))
+        .await?
 }
 
 fn is_older(created: Option<Timestamp>, age: Duration) -> bool {
     created.is_none_or(|created| clock::now().saturating_since(created) >= age)
 }
 
-/// Lists this node's backups, oldest first, and publishes the time of the newest in the node's status.
-async fn refresh_backups(config: &NodeConfig, status: &StatusSource) -> io::Result<Vec<(Timestamp, PathBuf)>> {
+/// Lists this node's backups, oldest first, and publishes the time of the newest in the node's
+/// status.
+async fn refresh_backups(
+    config: &NodeConfig,
+    status: &StatusSource,
+) -> io::Result<Vec<(Timestamp, PathBuf)>> {
     let (dir, node) = (config.backup.dir.clone(), config.name.clone());
-    let backups = spawn_blocking(move || BACKUP_DISK.call(|| list_backups(&dir, &node, clock::now()))).await??;
+    let backups =
+        spawn_blocking(move || BACKUP_DISK.call(|| list_backups(&dir, &node, clock::now())))
+            .await??;
     *status.last_backup.lock() = backups.last().map(|(created, _)| *created);
     Ok(backups)
 }
 
 async fn back_up_if_due(config: &NodeConfig, status: &StatusSource) -> io::Result<()> {
     let mut backups = refresh_backups(config, status).await?;
-    if !is_older(backups.last().map(|(created, _)| *created), config.backup.every) {
+    if !is_older(
+        backups.last().map(|(created, _)| *created),
+        config.backup.every,
+    ) {
         return Ok(());
     }
-    if config.backup.dir.starts_with(&config.data_dir) && run_blocking(|| reserve::is_low_on_space(&config.data_dir)) {
-        return Err(io::Error::other("the remaining disk space is reserved for the log"));
+    if config.backup.dir.starts_with(&config.data_dir)
+        && run_blocking(|| reserve::is_low_on_space(&config.data_dir))
+    {
+        return Err(io::Error::other(
+            "the remaining disk space is reserved for the log",
+        ));
     }
     let now = clock::now();
-    let time = jiff::Timestamp::from_millisecond(now.as_millis()).map_err(io::Error::other)?.strftime(FILE_NAME_TIME_FORMAT).to_string();
-    let path = config.backup.dir.join(format!("{}-{time}.lkb", config.name));
+    let time = jiff::Timestamp::from_millisecond(now.as_millis())
+        .map_err(io::Error::other)?
+        .strftime(FILE_NAME_TIME_FORMAT)
+        .to_string();
+    let path = config
+        .backup
+        .dir
+        .join(format!("{}-{time}.lkb", config.name));
     status.cluster.back_up_to(path.clone()).await?;
     tracing::info!(file = %path.display(), "backup created and verified");
     *status.last_backup.lock() = Some(now);
     backups.truncate((backups.len() + 1).saturating_sub(config.backup.keep.into()));
-    spawn_blocking(move || backups.into_iter().try_for_each(|(_, oldest)| std::fs::remove_file(oldest))).await?
+    spawn_blocking(move || {
+        backups
+            .into_iter()
+            .try_for_each(|(_, oldest)| std::fs::remove_file(oldest))
+    })
+    .await?
 }
 
-/// Lists a node's backups in a directory, oldest first. Ignores backups that a wrong clock has dated in the future, because they would
-/// suppress all further backups.
+/// Lists a node's backups in a directory, oldest first. Ignores backups that a wrong clock has
+/// dated in the future, because they would suppress all further backups.
 fn list_backups(dir: &Path, node: &Name, now: Timestamp) -> io::Result<Vec<(Timestamp, PathBuf)>> {
     let created = |path: &Path| {
-        let time = path.file_name()?.to_str()?.strip_prefix(node.as_str())?.strip_prefix('-')?.strip_suffix(".lkb")?;
-        let time = jiff::tz::Offset::UTC.to_timestamp(jiff::civil::DateTime::strptime(FILE_NAME_TIME_FORMAT, time).ok()?).ok()?;
+        let time = path
+            .file_name()?
+            .to_str()?
+            .strip_prefix(node.as_str())?
+            .strip_prefix('-')?
+            .strip_suffix(".lkb")?;
+        let time = jiff::tz::Offset::UTC
+            .to_timestamp(jiff::civil::DateTime::strptime(FILE_NAME_TIME_FORMAT, time).ok()?)
+            .ok()?;
         Some(Timestamp::from_millis(time.as_millisecond())).filter(|created| *created <= now)
     };
     let paths: Vec<PathBuf> = match std::fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        entries => entries?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?,
+        entries => entries?
+            .map(|entry| Ok(entry?.path()))
+            .collect::<io::Result<_>>()?,
     };
-    let mut backups: Vec<_> = paths.into_iter().filter_map(|path| Some((created(&path)?, path))).collect();
+    let mut backups: Vec<_> = paths
+        .into_iter()
+        .filter_map(|path| Some((created(&path)?, path)))
+        .collect();
     backups.sort();
     Ok(backups)
 }
@@ -198,8 +290,20 @@ mod tests {
     async fn hung_disk_is_reported_long_before_a_slow_backup() {
         let soon = 2 * PROBE_INTERVAL + PROBE_TIMEOUT;
         let slow = || sleep(PROBE_TIMEOUT / 2);
-        assert!(timeout(soon, wait_until_hung(std::future::pending::<()>)).await.is_ok());
-        assert!(timeout(BACKUP_TIMEOUT - soon, wait_until_hung(slow)).await.is_err());
-        assert!(timeout(BACKUP_TIMEOUT + soon, wait_until_hung(slow)).await.is_ok());
+        assert!(
+            timeout(soon, wait_until_hung(std::future::pending::<()>))
+                .await
+                .is_ok()
+        );
+        assert!(
+            timeout(BACKUP_TIMEOUT - soon, wait_until_hung(slow))
+                .await
+                .is_err()
+        );
+        assert!(
+            timeout(BACKUP_TIMEOUT + soon, wait_until_hung(slow))
+                .await
+                .is_ok()
+        );
     }
 }

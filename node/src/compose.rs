@@ -1,4 +1,5 @@
-//! Defines the node's whole supervision tree, in start order. The definition must stay short enough to fit on one screen.
+//! Defines the node's whole supervision tree, in start order. The definition must stay short enough
+//! to fit on one screen.
 //!
 //! ```text
 //!   node
@@ -27,8 +28,9 @@
 //!       └── publish      publishes the tags of the owned segments to MQTT brokers
 //! ```
 //!
-//! Children stop in reverse order: device connections close first, then the session ends, and then leadership is transferred. A node
-//! controls no device until a quorum has confirmed which segments it owns, because its local state may be stale.
+//! Children stop in reverse order: device connections close first, then the session ends, and then
+//! leadership is transferred. A node controls no device until a quorum has confirmed which segments
+//! it owns, because its local state may be stale.
 
 use crate::node_context::NodeContext;
 use crate::observe::node_alarms;
@@ -44,20 +46,24 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// The maximum number of restarts within [`RESTART_PERIOD`] at each level of the tree. A permanent failure ends the process within seconds,
-/// and systemd restarts it. An occasional failure never ends the process.
+/// The maximum number of restarts within [`RESTART_PERIOD`] at each level of the tree. A permanent
+/// failure ends the process within seconds, and systemd restarts it. An occasional failure never
+/// ends the process.
 const RESTARTS_MAX: u32 = 5;
 /// The window in which restarts are counted.
 const RESTART_PERIOD: Duration = Duration::from_secs(30);
-/// How long a shutdown waits for the last write of the history. The write then continues in the background. After slow devices, a longer
-/// wait would leave no time to hand over the only vote.
+/// How long a shutdown waits for the last write of the history. The write then continues in the
+/// background. After slow devices, a longer wait would leave no time to hand over the only vote.
 const RECORDER_SHUTDOWN: Duration = Duration::from_secs(2);
 
-/// The warning that a node and the demo show at startup if this binary was built without the web UI.
+/// The warning that a node and the demo show at startup if this binary was built without the web
+/// UI.
 pub const MISSING_UI_WARNING: Option<&str> = if labkeeper_ui::UI_PRESENT {
     None
 } else {
-    Some("this binary was built without the web UI; install Node 20.19 or later with npm, run `make ui`, and build again")
+    Some(
+        "this binary was built without the web UI; install Node 20.19 or later with npm, run `make ui`, and build again",
+    )
 };
 
 /// Runs a node until it receives SIGTERM or SIGINT, or hits a fatal error.
@@ -81,7 +87,8 @@ async fn run_tree(config: NodeConfig) -> Result<(), StartError> {
     if let Some(warning) = MISSING_UI_WARNING {
         tracing::warn!("{warning}");
     }
-    let (system, root) = System::new("node", tree(&node)).map_err(|error| StartError::internal(error.to_string()))?;
+    let (system, root) = System::new("node", tree(&node))
+        .map_err(|error| StartError::internal(error.to_string()))?;
     node.expose_tree(system);
     let stop = CancellationToken::new();
     let mut running = tokio::spawn(root.run(stop.clone()));
@@ -104,13 +111,21 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         node.worker("door", NodeContext::access_events),
         node.worker("epics", NodeContext::epics),
     ];
-    let telemetry =
-        vec![node.worker("relay", NodeContext::relay), node.worker("peers", NodeContext::peers), node.worker("rate", NodeContext::rate)];
+    let telemetry = vec![
+        node.worker("relay", NodeContext::relay),
+        node.worker("peers", NodeContext::peers),
+        node.worker("rate", NodeContext::rate),
+    ];
     let history = vec![
-        ChildSpec { shutdown: RECORDER_SHUTDOWN, ..node.worker("recorder", NodeContext::recorder) },
+        ChildSpec {
+            shutdown: RECORDER_SHUTDOWN,
+            ..node.worker("recorder", NodeContext::recorder)
+        },
         node.worker("fetcher", NodeContext::fetcher),
         #[cfg(any(feature = "postgres", feature = "nats"))]
-        node.output_worker("sinks", |node, ctx| labkeeper_outputs::sinks::run(node.sinks(), ctx)),
+        node.output_worker("sinks", |node, ctx| {
+            labkeeper_outputs::sinks::run(node.sinks(), ctx)
+        }),
     ];
     let upkeep = vec![
         node.worker("backups", NodeContext::backups),
@@ -118,29 +133,55 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         node.worker("predecessors", NodeContext::predecessors),
         node.worker("outage", NodeContext::outage_checks),
     ];
-    let membership = ChildSpec { start_timeout: Duration::MAX, ..node.worker("membership", NodeContext::membership) };
+    let membership = ChildSpec {
+        start_timeout: Duration::MAX,
+        ..node.worker("membership", NodeContext::membership)
+    };
     let ownership = vec![
         membership,
         node.worker("leader", |node, ctx| leader::run(node.cluster, ctx)),
-        node.worker("reporter", |node, ctx| reporter::run(node.cluster.clone(), node.node_id(), node.reports, ctx)),
+        node.worker("reporter", |node, ctx| {
+            reporter::run(node.cluster.clone(), node.node_id(), node.reports, ctx)
+        }),
         node.worker("session", |node, ctx| session::run(node.session(), ctx)),
         ChildSpec::supervisor(manager::SEGMENTS, one_for_one(vec![])),
-        ChildSpec { shutdown: manager::SHUTDOWN_TIMEOUT, ..node.worker("keeper", |node, ctx| manager::run(node.owner(), ctx)) },
+        ChildSpec {
+            shutdown: manager::SHUTDOWN_TIMEOUT,
+            ..node.worker("keeper", |node, ctx| manager::run(node.owner(), ctx))
+        },
         node.worker("probes", |node, ctx| probes::run(node.probes(), ctx)),
-        node.worker("code", |node, ctx| crate::python::report_installed_code(node.owner(), ctx)),
-        node.worker("own-alarms", |node, ctx| node_alarms::run(node.own_alarms(), ctx)),
-        node.worker("site-check", |node, ctx| labkeeper_field::health::check_site(node.owner(), ctx)),
-        node.worker("publish", |node, ctx| labkeeper_outputs::publish::run(node.owner(), node.mqtt_errors, ctx)),
+        node.worker("code", |node, ctx| {
+            crate::python::report_installed_code(node.owner(), ctx)
+        }),
+        node.worker("own-alarms", |node, ctx| {
+            node_alarms::run(node.own_alarms(), ctx)
+        }),
+        node.worker("site-check", |node, ctx| {
+            labkeeper_field::health::check_site(node.owner(), ctx)
+        }),
+        node.worker("publish", |node, ctx| {
+            labkeeper_outputs::publish::run(node.owner(), node.mqtt_errors, ctx)
+        }),
     ];
-    let ownership = SupervisorSpec { strategy: Strategy::RestForOne, ..one_for_one(ownership) };
-    // A graceful shutdown waits for another node to take over leadership. That takes tens of milliseconds, and at most two seconds.
-    let consensus = ChildSpec { shutdown: Duration::from_secs(4), ..node.worker("consensus", NodeContext::consensus) };
+    let ownership = SupervisorSpec {
+        strategy: Strategy::RestForOne,
+        ..one_for_one(ownership)
+    };
+    // A graceful shutdown waits for another node to take over leadership. That takes tens of
+    // milliseconds, and at most two seconds.
+    let consensus = ChildSpec {
+        shutdown: Duration::from_secs(4),
+        ..node.worker("consensus", NodeContext::consensus)
+    };
     one_for_one(vec![
         ChildSpec::supervisor("api", one_for_one(api)),
         node.worker("keys", NodeContext::keys),
         consensus,
         ChildSpec::supervisor("telemetry", one_for_one(telemetry)),
-        ChildSpec { on_give_up: OnGiveUp::Quarantine, ..ChildSpec::supervisor("history", one_for_one(history)) },
+        ChildSpec {
+            on_give_up: OnGiveUp::Quarantine,
+            ..ChildSpec::supervisor("history", one_for_one(history))
+        },
         ChildSpec::supervisor("upkeep", one_for_one(upkeep)),
         node.worker("names", NodeContext::host_names),
         node.worker("audit", NodeContext::audit),
@@ -152,5 +193,10 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
 }
 
 fn one_for_one(children: Vec<ChildSpec>) -> SupervisorSpec {
-    SupervisorSpec { strategy: Strategy::OneForOne, intensity: RESTARTS_MAX, period: RESTART_PERIOD, children }
+    SupervisorSpec {
+        strategy: Strategy::OneForOne,
+        intensity: RESTARTS_MAX,
+        period: RESTART_PERIOD,
+        children,
+    }
 }

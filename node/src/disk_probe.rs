@@ -1,7 +1,8 @@
 //! Measures once, at startup, whether this host's disk is fast enough.
 //!
-//! A lease renewal counts only once it is on disk. If the disk is slower than the lease allows, owners lose their segments in every
-//! election. Without this check, the problem would only show during a fault. The check does not delay startup, and only logs a warning.
+//! A lease renewal counts only once it is on disk. If the disk is slower than the lease allows,
+//! owners lose their segments in every election. Without this check, the problem would only show
+//! during a fault. The check does not delay startup, and only logs a warning.
 
 use labkeeper_config::Timing;
 use labkeeper_host::slowest_sync;
@@ -17,6 +18,9 @@ pub fn spawn(dir: &Path, timing: Timing) {
                 tracing::warn!("{warning}");
             }
         }
-        Err(error) => tracing::warn!("cannot measure the sync time of the disk under {}: {error}", dir.display()),
+        Err(error) => tracing::warn!(
+            "cannot measure the sync time of the disk under {}: {error}",
+            dir.display()
+        ),
     });
 }

@@ -8,8 +8,9 @@
 //!                       └────► observe    alarms about this node
 //! ```
 //!
-//! This is the only crate that depends on all of these. Decision logic lives in crates (`ownership`, `detect`) and modules
-//! (`telemetry/deadband.rs`) that do no I/O. The remaining code performs the I/O for them.
+//! This is the only crate that depends on all of these. Decision logic lives in crates
+//! (`ownership`, `detect`) and modules (`telemetry/deadband.rs`) that do no I/O. The remaining code
+//! performs the I/O for them.
 
 mod api_threads;
 mod audit;

@@ -11,7 +11,10 @@ const BUILD: Build = Build {
     target: env!("LABKEEPER_TARGET"),
     compiler: env!("LABKEEPER_COMPILER"),
     level: labkeeper_machine::FeatureLevel::NEWEST.number(),
-    formats: Formats { data_directory: store::data_dir::FORMAT, snapshot: codec::snapshot::FORMAT },
+    formats: Formats {
+        data_directory: store::data_dir::FORMAT,
+        snapshot: codec::snapshot::FORMAT,
+    },
 };
 
 fn main() -> std::process::ExitCode {

@@ -1,4 +1,5 @@
-//! The state that the workers of the supervision tree share, and each worker's entry point. The state survives worker restarts.
+//! The state that the workers of the supervision tree share, and each worker's entry point. The
+//! state survives worker restarts.
 
 use crate::api_threads::ApiThreads;
 use crate::observe::node_alarms::NodeAlarmsContext;
@@ -46,11 +47,24 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 
-/// The workers that run in a rehearsal, which is a trial restore of a site. None of them contacts a device or another host, and all other
-/// workers stay idle. Without `session`, the node owns no segment. Without `backups`, it cannot displace the real site's backups in a
-/// shared directory.
-const REHEARSAL_WORKERS: [&str; 13] =
-    ["grpc", "http", "door", "keys", "consensus", "rate", "recorder", "reserve", "audit", "self-check", "watchdog", "membership", "leader"];
+/// The workers that run in a rehearsal, which is a trial restore of a site. None of them contacts a
+/// device or another host, and all other workers stay idle. Without `session`, the node owns no
+/// segment. Without `backups`, it cannot displace the real site's backups in a shared directory.
+const REHEARSAL_WORKERS: [&str; 13] = [
+    "grpc",
+    "http",
+    "door",
+    "keys",
+    "consensus",
+    "rate",
+    "recorder",
+    "reserve",
+    "audit",
+    "self-check",
+    "watchdog",
+    "membership",
+    "leader",
+];
 
 /// The shared state of a node. Cheap to clone.
 #[derive(Clone)]
@@ -94,12 +108,23 @@ impl NodeContext {
         let connections = open_files::raise_limit();
         let api_threads = ApiThreads::start(config.listen_view.is_some())?;
         let grpc = start::bind("listen.grpc", config.listen_grpc)?;
-        let mut http = vec![(HttpPortKind::Full, start::bind("listen.http", config.listen_http)?)];
+        let mut http = vec![(
+            HttpPortKind::Full,
+            start::bind("listen.http", config.listen_http)?,
+        )];
         if let Some(address) = config.listen_view {
-            http.push((HttpPortKind::ReadOnly { allow_anonymous: config.view_for_anyone }, start::bind("listen.view", address)?));
+            http.push((
+                HttpPortKind::ReadOnly {
+                    allow_anonymous: config.view_for_anyone,
+                },
+                start::bind("listen.view", address)?,
+            ));
         }
         if let Some(address) = config.listen_metrics {
-            http.push((HttpPortKind::Metrics, start::bind("listen.metrics", address)?));
+            http.push((
+                HttpPortKind::Metrics,
+                start::bind("listen.metrics", address)?,
+            ));
         }
         crate::host_names::load(&config.data_dir);
         let cluster = start::open_cluster(&config).await?;
@@ -110,8 +135,15 @@ impl NodeContext {
         let recorder = Arc::new(Recorder::default());
         // A rehearsal has no other nodes to ask.
         if !cluster.is_rehearsal() {
-            let local = KeptHistory { scope: config.history.segments, copies: config.history.copies, ..KeptHistory::default() };
-            recorder.set_placement(Placement { local, ..Placement::default() });
+            let local = KeptHistory {
+                scope: config.history.segments,
+                copies: config.history.copies,
+                ..KeptHistory::default()
+            };
+            recorder.set_placement(Placement {
+                local,
+                ..Placement::default()
+            });
         }
         let status = Arc::new(StatusSource {
             cluster: cluster.clone(),
@@ -119,7 +151,10 @@ impl NodeContext {
             peers: peers.clone(),
             health: Arc::default(),
             buses: Arc::default(),
-            devices: DeviceAccess { source: config.field_source, logins: broker_access(&cluster, &config) },
+            devices: DeviceAccess {
+                source: config.field_source,
+                logins: broker_access(&cluster, &config),
+            },
             readings_taken: Arc::new(AtomicU64::new(0)),
             rate_milli: Arc::new(AtomicU64::new(0)),
             started: std::time::Instant::now(),
@@ -170,7 +205,8 @@ impl NodeContext {
         let _ = self.status.tree.set(system);
     }
 
-    /// Creates the specification of a worker that receives this context. In a rehearsal, the worker may be replaced by an idle one.
+    /// Creates the specification of a worker that receives this context. In a rehearsal, the worker
+    /// may be replaced by an idle one.
     pub(crate) fn worker<F, W>(&self, id: &'static str, run: F) -> ChildSpec
     where
         F: Fn(Self, Context) -> W + Send + Sync + 'static,
@@ -208,10 +244,18 @@ impl NodeContext {
         let config = self.config.clone();
         let connections = self.connections.clone();
         let clients = self.api_threads.clients.clone();
-        // Raft heartbeats arrive on this port. Serve it on the consensus runtime, where neither devices nor the web UI can starve it.
+        // Raft heartbeats arrive on this port. Serve it on the consensus runtime, where neither
+        // devices nor the web UI can starve it.
         let serving = self.cluster.runtime().spawn(async move {
-            let listener = tokio::net::TcpListener::from_std(listener).map_err(|error| error.to_string())?;
-            grpc::serve(services, Port::grpc(listener, keyring, start::admin_socket(&config), connections), clients, stop).await
+            let listener =
+                tokio::net::TcpListener::from_std(listener).map_err(|error| error.to_string())?;
+            grpc::serve(
+                services,
+                Port::grpc(listener, keyring, start::admin_socket(&config), connections),
+                clients,
+                stop,
+            )
+            .await
         });
         ctx.ready();
         Ok(AbortOnDropHandle::new(serving).await??)
@@ -219,16 +263,32 @@ impl NodeContext {
 
     pub(crate) async fn http(self, ctx: Context) -> Result<(), ChildError> {
         let services = self.services(ctx.token());
-        let state = HttpState { metrics: Arc::new(Metrics::new(&services)), services: Arc::new(services), find_ui_file };
+        let state = HttpState {
+            metrics: Arc::new(Metrics::new(&services)),
+            services: Arc::new(services),
+            find_ui_file,
+        };
         let mut serving = vec![];
         for (port_kind, listener) in &self.listeners.http {
-            let runtime =
-                if matches!(port_kind, HttpPortKind::ReadOnly { .. }) { &self.api_threads.view } else { &self.api_threads.clients };
+            let runtime = if matches!(port_kind, HttpPortKind::ReadOnly { .. }) {
+                &self.api_threads.view
+            } else {
+                &self.api_threads.clients
+            };
             // The listener and its tasks belong to the runtime in which they are created.
             let _runtime_guard = runtime.enter();
             let listener = tokio::net::TcpListener::from_std(listener.try_clone()?)?;
-            let port = Port::http(listener, self.cluster.keyring().clone(), self.connections.clone());
-            let task = AbortOnDropHandle::new(runtime.spawn(http::serve(state.clone(), *port_kind, port, ctx.token().clone())));
+            let port = Port::http(
+                listener,
+                self.cluster.keyring().clone(),
+                self.connections.clone(),
+            );
+            let task = AbortOnDropHandle::new(runtime.spawn(http::serve(
+                state.clone(),
+                *port_kind,
+                port,
+                ctx.token().clone(),
+            )));
             serving.push(async { task.await.map_err(|error| error.to_string())? });
         }
         ctx.ready();
@@ -238,16 +298,25 @@ impl NodeContext {
 
     /// Serves the tags that the site publishes over EPICS, on the threads that serve other clients.
     pub(crate) async fn epics(self, ctx: Context) -> Result<(), ChildError> {
-        let serving = labkeeper_outputs::epics::run(self.services(ctx.token()), self.config.listen_epics, self.epics_error);
+        let serving = labkeeper_outputs::epics::run(
+            self.services(ctx.token()),
+            self.config.listen_epics,
+            self.epics_error,
+        );
         let serving = AbortOnDropHandle::new(self.api_threads.clients.spawn(serving));
         ctx.ready();
-        ctx.token().run_until_cancelled(serving).await.unwrap_or(Ok(Ok(())))?
+        ctx.token()
+            .run_until_cancelled(serving)
+            .await
+            .unwrap_or(Ok(Ok(())))?
     }
 
     /// Proposes access events, such as denied requests and token use, to the log.
     pub(crate) async fn access_events(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
-        ctx.token().run_until_cancelled(self.proposals.auth().flush_events_forever()).await;
+        ctx.token()
+            .run_until_cancelled(self.proposals.auth().flush_events_forever())
+            .await;
         Ok(())
     }
 
@@ -261,7 +330,9 @@ impl NodeContext {
 
     pub(crate) async fn keys(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
-        ctx.token().run_until_cancelled(self.cluster.maintain_keys()).await;
+        ctx.token()
+            .run_until_cancelled(self.cluster.maintain_keys())
+            .await;
         Ok(())
     }
 
@@ -269,8 +340,16 @@ impl NodeContext {
         ctx.ready();
         // There are no other nodes until this node belongs to a site.
         let follow = async {
-            let Some(me) = start::wait_for_node_id(&self.cluster).await else { return };
-            relay::run(self.cluster.clone(), me, self.latest.clone(), self.peers.clone()).await;
+            let Some(me) = start::wait_for_node_id(&self.cluster).await else {
+                return;
+            };
+            relay::run(
+                self.cluster.clone(),
+                me,
+                self.latest.clone(),
+                self.peers.clone(),
+            )
+            .await;
         };
         ctx.token().run_until_cancelled(follow).await;
         Ok(())
@@ -280,9 +359,22 @@ impl NodeContext {
     pub(crate) async fn recorder(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
         // The node controls no devices until it belongs to a site.
-        let Some(Some(site)) = ctx.token().run_until_cancelled(start::first_site_id(&self.cluster)).await else { return Ok(()) };
-        let HistoryConfig { dir, keep, disk, .. } = self.config.history.clone();
-        let config = RecorderConfig { path: dir, site: CommandId(site).to_string(), retention: keep, bytes_max: disk };
+        let Some(Some(site)) = ctx
+            .token()
+            .run_until_cancelled(start::first_site_id(&self.cluster))
+            .await
+        else {
+            return Ok(());
+        };
+        let HistoryConfig {
+            dir, keep, disk, ..
+        } = self.config.history.clone();
+        let config = RecorderConfig {
+            path: dir,
+            site: CommandId(site).to_string(),
+            retention: keep,
+            bytes_max: disk,
+        };
         Ok(labkeeper_recorder::run(self.history.recorder().clone(), config, ctx.token()).await?)
     }
 
@@ -290,14 +382,31 @@ impl NodeContext {
     pub(crate) async fn fetcher(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
         let fetch = async {
-            let Some(me) = start::wait_for_node_id(&self.cluster).await else { return };
+            let Some(me) = start::wait_for_node_id(&self.cluster).await else {
+                return;
+            };
             let cluster = self.cluster.clone();
             let recorder = self.history.recorder().clone();
-            let records = history_sync::run(cluster.clone(), me, recorder.clone(), self.peers.clone());
-            let HistoryConfig { segments, copies, .. } = self.config.history;
-            let placement = history_copies::run(&self.cluster, me, self.history.recorder(), &self.peers, segments, copies);
+            let records =
+                history_sync::run(cluster.clone(), me, recorder.clone(), self.peers.clone());
+            let HistoryConfig {
+                segments, copies, ..
+            } = self.config.history;
+            let placement = history_copies::run(
+                &self.cluster,
+                me,
+                self.history.recorder(),
+                &self.peers,
+                segments,
+                copies,
+            );
             let runs = run_upkeep::run(self.services(ctx.token()).run_files());
-            tokio::join!(placement, records, runs, file_sync::run(cluster, me, recorder));
+            tokio::join!(
+                placement,
+                records,
+                runs,
+                file_sync::run(cluster, me, recorder)
+            );
         };
         ctx.token().run_until_cancelled(fetch).await;
         Ok(())
@@ -305,20 +414,33 @@ impl NodeContext {
 
     pub(crate) async fn peers(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
-        let watch =
-            async { tokio::join!(self.peers.run(self.cluster.clone(), &self.config.seeds), self.status.elections.watch(&self.cluster)) };
+        let watch = async {
+            tokio::join!(
+                self.peers.run(self.cluster.clone(), &self.config.seeds),
+                self.status.elections.watch(&self.cluster)
+            )
+        };
         ctx.token().run_until_cancelled(watch).await;
         Ok(())
     }
 
     pub(crate) async fn outage_checks(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
-        ctx.token().run_until_cancelled(labkeeper_api::outage::check_forever(&self.tags)).await;
+        ctx.token()
+            .run_until_cancelled(labkeeper_api::outage::check_forever(&self.tags))
+            .await;
         Ok(())
     }
 
     pub(crate) async fn self_check(self, ctx: Context) -> Result<(), ChildError> {
-        labkeeper_field::health::check_node(self.cluster, &self.peers, &self.status.health, self.config.timing.lease, ctx).await
+        labkeeper_field::health::check_node(
+            self.cluster,
+            &self.peers,
+            &self.status.health,
+            self.config.timing.lease,
+            ctx,
+        )
+        .await
     }
 
     pub(crate) async fn watchdog(self, ctx: Context) -> Result<(), ChildError> {
@@ -343,22 +465,35 @@ impl NodeContext {
 
     pub(crate) async fn predecessors(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
-        ctx.token().run_until_cancelled(self.cluster.keep_comparing_sites(&self.me.grpc)).await;
+        ctx.token()
+            .run_until_cancelled(self.cluster.keep_comparing_sites(&self.me.grpc))
+            .await;
         Ok(())
     }
 
     pub(crate) async fn rate(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
-        ctx.token().run_until_cancelled(rate::run(&self.status.readings_taken, &self.status.rate_milli)).await;
+        ctx.token()
+            .run_until_cancelled(rate::run(
+                &self.status.readings_taken,
+                &self.status.rate_milli,
+            ))
+            .await;
         Ok(())
     }
 
-    /// Reports ready once the node belongs to a site and a quorum has confirmed that its state is current.
+    /// Reports ready once the node belongs to a site and a quorum has confirmed that its state is
+    /// current.
     pub(crate) async fn membership(self, ctx: Context) -> Result<(), ChildError> {
         let stop = ctx.token();
-        stop.run_until_cancelled(self.cluster.rejoin_if_pending(&self.me)).await;
-        let Some(_) = start::wait_for_membership(&self.cluster, &self.config, stop).await else { return Ok(()) };
-        let Some(()) = start::confirm(&self.cluster, &self.me, stop).await else { return Ok(()) };
+        stop.run_until_cancelled(self.cluster.rejoin_if_pending(&self.me))
+            .await;
+        let Some(_) = start::wait_for_membership(&self.cluster, &self.config, stop).await else {
+            return Ok(());
+        };
+        let Some(()) = start::confirm(&self.cluster, &self.me, stop).await else {
+            return Ok(());
+        };
         ctx.ready();
         ctx.cancelled().await;
         Ok(())
@@ -450,7 +585,9 @@ impl NodeContext {
 
     /// Returns this node's id, or 0 if it belongs to no site yet. No node has the id 0.
     pub(crate) fn node_id(&self) -> NodeId {
-        self.cluster.identity().map_or(NodeId(0), |identity| identity.node_id)
+        self.cluster
+            .identity()
+            .map_or(NodeId(0), |identity| identity.node_id)
     }
 
     fn services(&self, stop: &CancellationToken) -> Services {
@@ -458,7 +595,10 @@ impl NodeContext {
             tags: self.tags.clone(),
             history: self.history.clone(),
             commands: Commands::new(self.proposals.clone()),
-            membership: Membership { cluster: self.cluster.clone(), me: self.me.clone() },
+            membership: Membership {
+                cluster: self.cluster.clone(),
+                me: self.me.clone(),
+            },
             status: self.status.clone(),
             cluster: self.proposals.clone(),
             stillness: Stillness::default(),
@@ -476,7 +616,17 @@ fn find_ui_file(path: &str) -> Option<http::UiFile> {
 }
 
 fn broker_access(cluster: &Cluster, config: &NodeConfig) -> mqtt::BrokerAccess {
-    let [.., a, b, c, d] = cluster.identity().map(|identity| identity.site_id).unwrap_or_default();
-    let password = Some(secret::mqtt_password(cluster.clone(), config.mqtt_password_file.clone()));
-    mqtt::BrokerAccess { site: u32::from_be_bytes([a, b, c, d]), password, certificates: config.mqtt_ca_file.clone() }
+    let [.., a, b, c, d] = cluster
+        .identity()
+        .map(|identity| identity.site_id)
+        .unwrap_or_default();
+    let password = Some(secret::mqtt_password(
+        cluster.clone(),
+        config.mqtt_password_file.clone(),
+    ));
+    mqtt::BrokerAccess {
+        site: u32::from_be_bytes([a, b, c, d]),
+        password,
+        certificates: config.mqtt_ca_file.clone(),
+    }
 }

@@ -20,7 +20,8 @@ use std::sync::{Arc, OnceLock};
 /// The directory, its node, and the audit archive of the replayed log.
 struct OfflineData(DataDir, NodeInfo, OnceLock<Arc<Archive>>);
 
-/// Opens the data directory of a stopped node. The node cannot start while the returned value exists.
+/// Opens the data directory of a stopped node. The node cannot start while the returned value
+/// exists.
 ///
 /// # Errors
 /// Fails in the same cases as opening the directory at startup.
@@ -31,13 +32,21 @@ pub fn open(config: &NodeConfig) -> Result<Box<dyn NodeData>, StartError> {
     Ok(Box::new(OfflineData(dir, me, OnceLock::new())))
 }
 
-/// Fails if root runs this in another user's directory, because the node could not write to the files that root creates.
+/// Fails if root runs this in another user's directory, because the node could not write to the
+/// files that root creates.
 fn check_owner(dir: &Path) -> Result<(), StartError> {
-    let Some(owner) = dir.metadata().ok().map(|dir| dir.uid()).filter(|owner| *owner != 0 && rustix::process::geteuid().is_root()) else {
+    let Some(owner) = dir
+        .metadata()
+        .ok()
+        .map(|dir| dir.uid())
+        .filter(|owner| *owner != 0 && rustix::process::geteuid().is_root())
+    else {
         return Ok(());
     };
-    let message =
-        format!("{} belongs to user {owner}: run this as that user, as with `runuser -u labkeeper -- labkeeper ...`", dir.display());
+    let message = format!(
+        "{} belongs to user {owner}: run this as that user, as with `runuser -u labkeeper -- labkeeper ...`",
+        dir.display()
+    );
     Err(StartError::new(ErrorCode::DataDirUnusable, message))
 }
 
@@ -60,10 +69,20 @@ impl NodeData for OfflineData {
 
     fn replay(&self) -> DataFuture<'_, ReplayedLog> {
         Box::pin(async {
-            let ReplayResult { machine, end, voter_sets, lost_entries, audit_archive } =
-                recovery::replay(&self.0).await.map_err(to_start_error)?;
+            let ReplayResult {
+                machine,
+                end,
+                voter_sets,
+                lost_entries,
+                audit_archive,
+            } = recovery::replay(&self.0).await.map_err(to_start_error)?;
             self.2.get_or_init(|| audit_archive);
-            Ok(ReplayedLog { machine, end, voter_sets, lost_entries })
+            Ok(ReplayedLog {
+                machine,
+                end,
+                voter_sets,
+                lost_entries,
+            })
         })
     }
 
@@ -75,19 +94,29 @@ impl NodeData for OfflineData {
         is_rehearsal: bool,
     ) -> DataFuture<'_, Option<PathBuf>> {
         if let Some(archive) = self.2.get() {
-            // A failure must not keep the lab from regaining control. The new site also imports the spare directory.
+            // A failure must not keep the lab from regaining control. The new site also imports the
+            // spare directory.
             let _ = archive.flush();
         }
         let dir = self.0;
         Box::pin(async move {
-            recovery::initialize_recovered_site(dir, machine, recovery_record, keys, is_rehearsal, clock::now())
-                .await
-                .map_err(to_start_error)
+            recovery::initialize_recovered_site(
+                dir,
+                machine,
+                recovery_record,
+                keys,
+                is_rehearsal,
+                clock::now(),
+            )
+            .await
+            .map_err(to_start_error)
         })
     }
 
     fn identity(&self) -> Option<(NodeId, String)> {
-        self.0.identity().map(|identity| (identity.node_id, uuid_text(identity.site_id)))
+        self.0
+            .identity()
+            .map(|identity| (identity.node_id, uuid_text(identity.site_id)))
     }
 
     fn prepare_rejoin(&self, to: &str, code: Option<&JoinCode>) -> Result<PathBuf, StartError> {

@@ -1,5 +1,6 @@
-//! Node-level support for Python drivers. Reports the installed drivers to the site, so that no segment is assigned to a node that cannot
-//! control it. Also gives Python programs their connection settings.
+//! Node-level support for Python drivers. Reports the installed drivers to the site, so that no
+//! segment is assigned to a node that cannot control it. Also gives Python programs their
+//! connection settings.
 
 use labkeeper_config::NodeConfig;
 use labkeeper_drivers::python::{InstalledDrivers, ProgramCredentials, PythonAccess};
@@ -12,21 +13,34 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The interval between scans of the driver directory, and the timeout for reporting the result. It is shorter than the time that a user
-/// needs between running `install` and running the next command.
+/// The interval between scans of the driver directory, and the timeout for reporting the result. It
+/// is shorter than the time that a user needs between running `install` and running the next
+/// command.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the node's settings for Python drivers. `lease_remaining` is a placeholder that is replaced for each ownership.
+/// Returns the node's settings for Python drivers. `lease_remaining` is a placeholder that is
+/// replaced for each ownership.
 pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
-    let (endpoint, token_file) = (config.advertise_grpc.clone(), config.drivers.token_file.clone());
+    let (endpoint, token_file) = (
+        config.advertise_grpc.clone(),
+        config.drivers.token_file.clone(),
+    );
     let state = cluster.clone();
     PythonAccess {
         host_login: Arc::new(move |address| labkeeper_api::driver_hosts::login(&state, address)),
         installed: InstalledDrivers::at(config.drivers.dir.clone()),
         launcher: config.drivers.launcher.clone(),
         credentials: Arc::new(move || {
-            let authority = cluster.keyring().ca().map(|ca| ca.pem()).unwrap_or_default();
-            let mut credentials = ProgramCredentials { endpoint: endpoint.clone(), authority, token: String::new() };
+            let authority = cluster
+                .keyring()
+                .ca()
+                .map(|ca| ca.pem())
+                .unwrap_or_default();
+            let mut credentials = ProgramCredentials {
+                endpoint: endpoint.clone(),
+                authority,
+                token: String::new(),
+            };
             let token_file = token_file.clone();
             Box::pin(async move {
                 if let Some(file) = token_file {
@@ -41,16 +55,30 @@ pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
     }
 }
 
-/// Keeps the site's record of this node's installed drivers in sync with the disk, until the task is cancelled.
-pub(crate) async fn report_installed_code(context: OwnerContext, ctx: Context) -> Result<(), ChildError> {
+/// Keeps the site's record of this node's installed drivers in sync with the disk, until the task
+/// is cancelled.
+pub(crate) async fn report_installed_code(
+    context: OwnerContext,
+    ctx: Context,
+) -> Result<(), ChildError> {
     ctx.ready();
     let mut last_error = None;
     loop {
         ctx.progress();
-        let Some(result) = ctx.token().run_until_cancelled(report_if_changed(&context)).await else { return Ok(()) };
-        let previous_error = std::mem::replace(&mut last_error, result.err().map(|error| error.to_string()));
+        let Some(result) = ctx
+            .token()
+            .run_until_cancelled(report_if_changed(&context))
+            .await
+        else {
+            return Ok(());
+        };
+        let previous_error =
+            std::mem::replace(&mut last_error, result.err().map(|error| error.to_string()));
         if last_error.is_some() && last_error != previous_error {
-            tracing::warn!(why = last_error, "cannot report this node's installed Python drivers to the site");
+            tracing::warn!(
+                why = last_error,
+                "cannot report this node's installed Python drivers to the site"
+            );
         }
         ctx.token().run_until_cancelled(sleep(SCAN_INTERVAL)).await;
     }
@@ -62,11 +90,27 @@ async fn report_if_changed(context: &OwnerContext) -> Result<(), ChildError> {
     if digests.len() > DRIVER_DIGESTS_MAX {
         return Err(format!("more than {DRIVER_DIGESTS_MAX} versions are installed; delete the directories of old ones").into());
     }
-    let recorded =
-        context.cluster.read(|machine| machine.nodes().get(&context.me).filter(|_| machine.feature_level() >= FeatureLevel::Two).cloned());
+    let recorded = context.cluster.read(|machine| {
+        machine
+            .nodes()
+            .get(&context.me)
+            .filter(|_| machine.feature_level() >= FeatureLevel::Two)
+            .cloned()
+    });
     if let Some(recorded) = recorded.filter(|recorded| recorded.driver_digests != digests) {
-        let command = LogCommand::UpdateNode { id: context.me, node: NodeInfo { driver_digests: digests, ..recorded } };
-        context.cluster.propose(command, Instant::now() + SCAN_INTERVAL).await?.reply.map_err(|rejection| rejection.to_string())?;
+        let command = LogCommand::UpdateNode {
+            id: context.me,
+            node: NodeInfo {
+                driver_digests: digests,
+                ..recorded
+            },
+        };
+        context
+            .cluster
+            .propose(command, Instant::now() + SCAN_INTERVAL)
+            .await?
+            .reply
+            .map_err(|rejection| rejection.to_string())?;
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! An enum of all gRPC methods, generated from the descriptors. An exhaustive `match` on it stops compiling when a method is added.
+//! An enum of all gRPC methods, generated from the descriptors. An exhaustive `match` on it stops
+//! compiling when a method is added.
 
 /// Defines `Call` from the `Service Method streams` entries that `build.rs` generates.
 macro_rules! calls {

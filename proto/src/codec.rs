@@ -1,11 +1,13 @@
-//! The protobuf codec of all clients and servers. It differs from tonic's only in the initial size of its buffers.
+//! The protobuf codec of all clients and servers. It differs from tonic's only in the initial size
+//! of its buffers.
 
 use prost::Message;
 use std::marker::PhantomData;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::ProstCodec;
 
-/// The initial size of a call's two buffers, instead of 8 KiB. It fits a command, and is the largest size that glibc caches per thread.
+/// The initial size of a call's two buffers, instead of 8 KiB. It fits a command, and is the
+/// largest size that glibc caches per thread.
 const BUFFER_BYTES: usize = 1024;
 /// A stream sends its encoded messages once they have this size. It is tonic's default.
 const YIELD_BYTES: usize = 32 * 1024;

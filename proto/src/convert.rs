@@ -1,9 +1,10 @@
 //! All conversions between wire types and model types.
 //!
-//! Converting to a wire type cannot fail. Converting from one can, because a peer of another version, a script or a corrupt record may
-//! contain anything. These conversions are `TryFrom` implementations whose [`ConvertError`] names the field. They check the invariants of
-//! the model's types (names, paths, registers). Rules that depend on the whole site (limits, overlaps) are left to
-//! `labkeeper_model::site::check`.
+//! Converting to a wire type cannot fail. Converting from one can, because a peer of another
+//! version, a script or a corrupt record may contain anything. These conversions are `TryFrom`
+//! implementations whose [`ConvertError`] names the field. They check the invariants of the model's
+//! types (names, paths, registers). Rules that depend on the whole site (limits, overlaps) are left
+//! to `labkeeper_model::site::check`.
 
 mod alarm;
 mod command;
@@ -38,13 +39,19 @@ impl ConvertError {
     /// Creates an error for a field.
     #[must_use]
     pub fn new(field: impl Into<String>, what: impl Into<String>) -> Self {
-        Self { field: field.into(), what: what.into() }
+        Self {
+            field: field.into(),
+            what: what.into(),
+        }
     }
 
     /// Prefixes the field's path with the name of the enclosing field.
     #[must_use]
     pub fn within(self, outer: &str) -> Self {
-        Self { field: format!("{outer}.{}", self.field), what: self.what }
+        Self {
+            field: format!("{outer}.{}", self.field),
+            what: self.what,
+        }
     }
 }
 
@@ -77,7 +84,9 @@ pub fn tag_path(field: &str, text: &str) -> Result<TagPath, ConvertError> {
 /// # Errors
 /// Returns [`ConvertError`] if the length is not 16.
 pub fn uuid(field: &str, bytes: &[u8]) -> Result<[u8; 16], ConvertError> {
-    bytes.try_into().map_err(|_| ConvertError::new(field, format!("a UUID has 16 bytes, not {}", bytes.len())))
+    bytes
+        .try_into()
+        .map_err(|_| ConvertError::new(field, format!("a UUID has 16 bytes, not {}", bytes.len())))
 }
 
 /// Converts a field that holds a command id as 16 bytes.
@@ -99,10 +108,15 @@ pub fn uuid_text(bytes: [u8; 16]) -> String {
 /// # Errors
 /// Returns [`ConvertError`] if the text is not a UUID.
 pub fn uuid_parse(field: &str, text: &str) -> Result<[u8; 16], ConvertError> {
-    CommandId::parse(text).map(|id| id.0).ok_or_else(|| ConvertError::new(field, format!("{text:?} is not a UUID")))
+    CommandId::parse(text)
+        .map(|id| id.0)
+        .ok_or_else(|| ConvertError::new(field, format!("{text:?} is not a UUID")))
 }
 
 /// Returns the error for an enum number that this version does not know.
 fn unknown_number(field: &str, number: i32) -> ConvertError {
-    ConvertError::new(field, format!("{number} is not a value that this version knows"))
+    ConvertError::new(
+        field,
+        format!("{number} is not a value that this version knows"),
+    )
 }

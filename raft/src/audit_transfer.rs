@@ -28,32 +28,63 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the caller belongs to another site, or the archive cannot be read.
-    pub async fn serve_pull_audit(&self, request: v1::PullAuditRequest) -> Result<v1::PullAuditResponse, Status> {
-        if self.identity().is_none_or(|identity| request.site_id != identity.site_id) {
-            return Err(Status::failed_precondition("this node belongs to another site"));
+    pub async fn serve_pull_audit(
+        &self,
+        request: v1::PullAuditRequest,
+    ) -> Result<v1::PullAuditResponse, Status> {
+        if self
+            .identity()
+            .is_none_or(|identity| request.site_id != identity.site_id)
+        {
+            return Err(Status::failed_precondition(
+                "this node belongs to another site",
+            ));
         }
         let archive = self.audit_archive();
-        let chunk = spawn_blocking(move || read_chunk(&archive, &request)).await.unwrap_or_else(|error| Err(error.into()));
+        let chunk = spawn_blocking(move || read_chunk(&archive, &request))
+            .await
+            .unwrap_or_else(|error| Err(error.into()));
         chunk.map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// Copies missing entries from the node at `address`, newest first. Extends the archive into the past only up to `bytes_max`.
+    /// Copies missing entries from the node at `address`, newest first. Extends the archive into
+    /// the past only up to `bytes_max`.
     ///
     /// # Errors
     /// Fails if the node does not respond or sends another chain, or if a file cannot be written.
-    pub async fn pull_audit(&self, address: &str, missing: Numbers, bytes_max: u64) -> io::Result<()> {
-        let Some(identity) = self.identity() else { return Ok(()) };
+    pub async fn pull_audit(
+        &self,
+        address: &str,
+        missing: Numbers,
+        bytes_max: u64,
+    ) -> io::Result<()> {
+        let Some(identity) = self.identity() else {
+            return Ok(());
+        };
         let archive = self.audit_archive();
         let store = spawn_blocking(move || archive.store()).await??;
-        let channel = timeout(REQUEST_TIMEOUT, self.channel(address)).await?.map_err(io::Error::other)?;
+        let channel = timeout(REQUEST_TIMEOUT, self.channel(address))
+            .await?
+            .map_err(io::Error::other)?;
         let mut client = PeerServiceClient::new(channel);
         let (first, mut last) = missing.into_inner();
         let is_wanted = |last: u64| {
             let index = store.index();
-            last >= first.max(index.start()) && (index.bytes() <= bytes_max || index.expected_from().is_some_and(|from| last >= from))
+            last >= first.max(index.start())
+                && (index.bytes() <= bytes_max
+                    || index.expected_from().is_some_and(|from| last >= from))
         };
         while is_wanted(last) {
-            let bytes = download(&mut client, v1::PullAuditRequest { site_id: identity.site_id.to_vec(), first, last, at: 0 }).await?;
+            let bytes = download(
+                &mut client,
+                v1::PullAuditRequest {
+                    site_id: identity.site_id.to_vec(),
+                    first,
+                    last,
+                    at: 0,
+                },
+            )
+            .await?;
             if bytes.is_empty() {
                 break;
             }
@@ -69,23 +100,42 @@ impl Cluster {
     }
 }
 
-fn read_chunk(archive: &Archive, request: &v1::PullAuditRequest) -> io::Result<v1::PullAuditResponse> {
+fn read_chunk(
+    archive: &Archive,
+    request: &v1::PullAuditRequest,
+) -> io::Result<v1::PullAuditResponse> {
     let store = archive.store()?;
-    let Some(header) = store.index().newest_in(request.first, request.last) else { return Ok(v1::PullAuditResponse::default()) };
+    let Some(header) = store.index().newest_in(request.first, request.last) else {
+        return Ok(v1::PullAuditResponse::default());
+    };
     if request.at == 0 && !store.check(&header)? {
-        return Err(io::Error::other(format!("{} is damaged", file::name(&header))));
+        return Err(io::Error::other(format!(
+            "{} is damaged",
+            file::name(&header)
+        )));
     }
     let bytes = store.read_bytes(&header)?;
-    let rest = usize::try_from(request.at).ok().and_then(|at| bytes.get(at..)).unwrap_or_default();
-    Ok(v1::PullAuditResponse { data: rest[..rest.len().min(CHUNK_BYTES)].to_vec() })
+    let rest = usize::try_from(request.at)
+        .ok()
+        .and_then(|at| bytes.get(at..))
+        .unwrap_or_default();
+    Ok(v1::PullAuditResponse {
+        data: rest[..rest.len().min(CHUNK_BYTES)].to_vec(),
+    })
 }
 
 /// Returns the bytes of one file. They are empty if the node has none of the entries.
-async fn download(client: &mut PeerServiceClient<Channel>, mut request: v1::PullAuditRequest) -> io::Result<Vec<u8>> {
+async fn download(
+    client: &mut PeerServiceClient<Channel>,
+    mut request: v1::PullAuditRequest,
+) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while request.at <= file::BYTES_MAX {
         let started = Instant::now();
-        let chunk = timeout(REQUEST_TIMEOUT, client.pull_audit(request.clone())).await?.map_err(io::Error::other)?.into_inner();
+        let chunk = timeout(REQUEST_TIMEOUT, client.pull_audit(request.clone()))
+            .await?
+            .map_err(io::Error::other)?
+            .into_inner();
         if chunk.data.is_empty() {
             return Ok(bytes);
         }

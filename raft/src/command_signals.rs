@@ -1,11 +1,13 @@
-//! Wakes the tasks that wait for a tag command when that command changes. An entry does not wake all the clients that wait for long ramps.
+//! Wakes the tasks that wait for a tag command when that command changes. An entry does not wake
+//! all the clients that wait for long ramps.
 
 use labkeeper_model::CommandId;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// Commands share this many signals (32 kB), so a waiter needs no registration. With 1,000 waiters, a change wakes about one of them
-/// needlessly. The number is prime, so that all bytes of an id count.
+/// Commands share this many signals (32 kB), so a waiter needs no registration. With 1,000 waiters,
+/// a change wakes about one of them needlessly. The number is prime, so that all bytes of an id
+/// count.
 const SIGNALS: u128 = 1_021;
 
 pub(crate) struct CommandSignals(Vec<Notify>);
@@ -30,8 +32,14 @@ impl CommandSignals {
         self.0.iter().for_each(Notify::notify_waiters);
     }
 
-    /// Calls `is_done` at once and after each change of the command, until it returns true or `until` has passed.
-    pub(crate) async fn wait(&self, id: CommandId, until: Instant, mut is_done: impl FnMut() -> bool) {
+    /// Calls `is_done` at once and after each change of the command, until it returns true or
+    /// `until` has passed.
+    pub(crate) async fn wait(
+        &self,
+        id: CommandId,
+        until: Instant,
+        mut is_done: impl FnMut() -> bool,
+    ) {
         loop {
             // Subscribe before the check, so that no change falls between the check and the wait.
             let changed = self.signal(id).notified();
@@ -51,7 +59,8 @@ mod tests {
     const ID: CommandId = CommandId([1; 16]);
     const TIMEOUT: Duration = Duration::from_secs(5);
 
-    /// Returns the duration of a wait that needs a number of checks. `change` runs at the end of each check.
+    /// Returns the duration of a wait that needs a number of checks. `change` runs at the end of
+    /// each check.
     async fn time_to_finish(mut checks: u32, change: impl Fn(&CommandSignals)) -> Duration {
         let (signals, started) = (CommandSignals::default(), Instant::now());
         let is_done = || {
@@ -66,8 +75,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn change_before_or_during_a_check_is_not_missed() {
         assert_eq!(time_to_finish(1, |_| {}).await, Duration::ZERO);
-        assert_eq!(time_to_finish(2, |signals| signals.notify(ID)).await, Duration::ZERO);
-        assert_eq!(time_to_finish(2, CommandSignals::notify_all).await, Duration::ZERO);
+        assert_eq!(
+            time_to_finish(2, |signals| signals.notify(ID)).await,
+            Duration::ZERO
+        );
+        assert_eq!(
+            time_to_finish(2, CommandSignals::notify_all).await,
+            Duration::ZERO
+        );
     }
 
     #[tokio::test(start_paused = true)]

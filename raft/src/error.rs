@@ -1,4 +1,5 @@
-//! The errors of this crate, grouped by what the caller can do next. Every error has a code, and every code has a remedy.
+//! The errors of this crate, grouped by what the caller can do next. Every error has a code, and
+//! every code has a remedy.
 
 use labkeeper_keys::KeyError;
 use labkeeper_machine::Rejection;
@@ -10,7 +11,9 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The site was recovered or restored without this node.
-    #[error("{path}: the site was restored or recovered without this node, and now runs at {address}")]
+    #[error(
+        "{path}: the site was restored or recovered without this node, and now runs at {address}"
+    )]
     Superseded {
         path: PathBuf,
         /// The address of a node of the new site.
@@ -79,7 +82,14 @@ impl OpenError {
     /// Converts an I/O error on a data directory.
     pub(crate) fn io(path: impl Into<PathBuf>, error: &io::Error) -> Self {
         let path = path.into();
-        if is_disk_full(error) { Self::DiskFull { path } } else { Self::Unusable { path, detail: error.to_string() } }
+        if is_disk_full(error) {
+            Self::DiskFull { path }
+        } else {
+            Self::Unusable {
+                path,
+                detail: error.to_string(),
+            }
+        }
     }
 
     #[must_use]
@@ -103,16 +113,21 @@ impl OpenError {
 
 /// Returns whether an error means that the disk is full or the quota is exceeded.
 pub(crate) fn is_disk_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }
 
-/// Why a proposal has no outcome. [`ProposeError::in_doubt`] returns whether the command may still be committed.
+/// Why a proposal has no outcome. [`ProposeError::in_doubt`] returns whether the command may still
+/// be committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// The node does not belong to a site.
     #[error("the node does not belong to a cluster")]
     NotInitialised,
-    /// No leader was found before the deadline, or the node that received the proposal is not the leader.
+    /// No leader was found before the deadline, or the node that received the proposal is not the
+    /// leader.
     #[error("there is no leader")]
     NoLeader {
         /// The leader according to the node that received the proposal.
@@ -138,7 +153,8 @@ pub enum ProposeError {
     /// The bytes are not a command; nothing was proposed.
     #[error("not a command: {0}")]
     Malformed(String),
-    /// The command needs a higher feature level than the site has, so some nodes might not understand it. Nothing was proposed.
+    /// The command needs a higher feature level than the site has, so some nodes might not
+    /// understand it. Nothing was proposed.
     #[error("{0}")]
     LevelNeeded(String),
     /// Consensus has stopped on this node.
@@ -161,14 +177,16 @@ impl ProposeError {
         }
     }
 
-    /// Returns whether the command may still be committed. If so, a retry must use the same command id.
+    /// Returns whether the command may still be committed. If so, a retry must use the same command
+    /// id.
     #[must_use]
     pub const fn in_doubt(&self) -> bool {
         matches!(self, Self::TimedOut { in_doubt: true } | Self::Stopped(_))
     }
 }
 
-/// Why a cluster operation failed, or is not known to have succeeded. It is always safe to retry the same operation.
+/// Why a cluster operation failed, or is not known to have succeeded. It is always safe to retry
+/// the same operation.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     /// The node does not belong to a site.

@@ -1,5 +1,6 @@
-//! Records the fatal fault that stops consensus on this node. Only the first fault is kept. The process reports it and exits, and the next
-//! process recovers from the data that actually reached the disk.
+//! Records the fatal fault that stops consensus on this node. Only the first fault is kept. The
+//! process reports it and exits, and the next process recovers from the data that actually reached
+//! the disk.
 
 use crate::error::is_disk_full;
 use labkeeper_disk::descriptors::is_shortage;
@@ -79,7 +80,13 @@ mod tests {
     #[test]
     fn descriptor_exhaustion_is_not_reported_as_a_data_directory_error() {
         let faults = Faults::default();
-        faults.report_io("the log cannot be written", &rustix::io::Errno::MFILE.into());
-        assert_eq!(faults.current().map(|fault| fault.code), Some(ErrorCode::TooManyOpenFiles));
+        faults.report_io(
+            "the log cannot be written",
+            &rustix::io::Errno::MFILE.into(),
+        );
+        assert_eq!(
+            faults.current().map(|fault| fault.code),
+            Some(ErrorCode::TooManyOpenFiles)
+        );
     }
 }

@@ -1,6 +1,8 @@
-//! The interface to the node's health check: consensus reports its progress, and receives the check's findings.
+//! The interface to the node's health check: consensus reports its progress, and receives the
+//! check's findings.
 //!
-//! Nothing here reads the replicated state, because the check must work when the state machine hangs while it holds the lock.
+//! Nothing here reads the replicated state, because the check must work when the state machine
+//! hangs while it holds the lock.
 
 use crate::cluster::Cluster;
 use labkeeper_model::{NodeId, Progress};
@@ -11,9 +13,11 @@ use std::time::Duration;
 /// The results of the health check that concern consensus.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HealthFindings {
-    /// Why this node is not keeping up with the log. The text is a predicate that follows the node's name in a message.
+    /// Why this node is not keeping up with the log. The text is a predicate that follows the
+    /// node's name in a message.
     pub blocked: Option<String>,
-    /// The term and the leader according to the peers. A Raft core that is blocked on a hung disk does not learn of a new leader.
+    /// The term and the leader according to the peers. A Raft core that is blocked on a hung disk
+    /// does not learn of a new leader.
     pub leader: Option<(u64, NodeId)>,
     /// The peers that are less healthy than this node. Leadership must not be transferred to them.
     pub less_healthy: BTreeSet<NodeId>,
@@ -23,7 +27,11 @@ impl Cluster {
     /// Samples this node's progress.
     #[must_use]
     pub fn progress(&self) -> Progress {
-        let committed = self.shared.member.get().and_then(|member| member.raft.metrics().borrow_watched().local_committed);
+        let committed = self
+            .shared
+            .member
+            .get()
+            .and_then(|member| member.raft.metrics().borrow_watched().local_committed);
         Progress {
             committed: committed.map_or(0, |id| id.index),
             applied: *self.applied().borrow(),
@@ -32,17 +40,28 @@ impl Cluster {
         }
     }
 
-    /// Returns the other voters that respond and are up to date. The list is empty unless this node is the leader and has a quorum.
+    /// Returns the other voters that respond and are up to date. The list is empty unless this node
+    /// is the leader and has a quorum.
     #[must_use]
     pub fn transfer_candidates(&self) -> Vec<NodeId> {
-        let Some(member) = self.shared.member.get().filter(|_| self.is_leader()) else { return vec![] };
-        let ready = crate::membership::readiness::ready_nodes(&member.raft.metrics().borrow_watched());
-        self.status().voters.into_iter().filter(|id| *id != member.identity.node_id && ready.contains(id)).collect()
+        let Some(member) = self.shared.member.get().filter(|_| self.is_leader()) else {
+            return vec![];
+        };
+        let ready =
+            crate::membership::readiness::ready_nodes(&member.raft.metrics().borrow_watched());
+        self.status()
+            .voters
+            .into_iter()
+            .filter(|id| *id != member.identity.node_id && ready.contains(id))
+            .collect()
     }
 
     /// Stores the results of a health check.
     pub fn set_findings(&self, findings: HealthFindings) {
-        let findings = HealthFindings { leader: findings.leader.filter(|_| findings.blocked.is_some()), ..findings };
+        let findings = HealthFindings {
+            leader: findings.leader.filter(|_| findings.blocked.is_some()),
+            ..findings
+        };
         let leader = findings.leader;
         let before = std::mem::replace(&mut *self.shared.findings.lock(), findings);
         if before.leader != leader {
@@ -55,14 +74,15 @@ impl Cluster {
         *self.shared.unreported_outage.lock() = duration;
     }
 
-    /// Returns how long a segment has been uncontrolled, if the cluster has failed to commit the alarm for that outage.
+    /// Returns how long a segment has been uncontrolled, if the cluster has failed to commit the
+    /// alarm for that outage.
     #[must_use]
     pub fn unreported_outage(&self) -> Option<Duration> {
         *self.shared.unreported_outage.lock()
     }
 
-    /// Returns why this node is not keeping up with the log. The text follows the node's name in a message. While a reason is set, the
-    /// node's replicated state is out of date.
+    /// Returns why this node is not keeping up with the log. The text follows the node's name in a
+    /// message. While a reason is set, the node's replicated state is out of date.
     #[must_use]
     pub fn blocked(&self) -> Option<String> {
         self.shared.findings.lock().blocked.clone()

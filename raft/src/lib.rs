@@ -1,4 +1,5 @@
-//! Raft consensus on top of openraft: carries a command from any node to the state machine of every node.
+//! Raft consensus on top of openraft: carries a command from any node to the state machine of every
+//! node.
 //!
 //! ```text
 //!   any node                         the leader                                        every node
@@ -16,13 +17,17 @@
 //! ```
 //!
 //! Guarantees:
-//! * An acknowledged command is on the disks of a majority. It survives a simultaneous power loss on all nodes.
-//! * A command is sent to one leader, once. If its outcome cannot be known, it is reported as in doubt.
-//! * A vote is durable before it is granted. A node that has lost its disk rejoins under a new node id.
-//! * A read after [`Cluster::read_barrier`] includes everything that was committed before that call.
+//! * An acknowledged command is on the disks of a majority. It survives a simultaneous power loss
+//!   on all nodes.
+//! * A command is sent to one leader, once. If its outcome cannot be known, it is reported as in
+//!   doubt.
+//! * A vote is durable before it is granted. A node that has lost its disk rejoins under a new node
+//!   id.
+//! * A read after [`Cluster::read_barrier`] includes everything that was committed before that
+//!   call.
 //!
-//! Only this crate depends on openraft, and only `types.rs` spells out openraft's type parameters. The crate does not depend on devices,
-//! clients or the meaning of commands.
+//! Only this crate depends on openraft, and only `types.rs` spells out openraft's type parameters.
+//! The crate does not depend on devices, clients or the meaning of commands.
 
 mod audit_transfer;
 pub mod backup;

@@ -44,14 +44,19 @@ impl Default for ConsensusMetrics {
 }
 
 impl ConsensusMetrics {
-    /// Maximum number of buffered sync durations (160 kB). This covers one second on a disk that syncs in 0.1 ms.
+    /// Maximum number of buffered sync durations (160 kB). This covers one second on a disk that
+    /// syncs in 0.1 ms.
     const SYNCS_MAX: usize = 10_000;
 
     fn record_sync(&self, elapsed: Duration) {
         self.log_sync.observe(elapsed.as_secs_f64());
         let mut recent = self.recent.lock();
         let [_, second, third] = recent.durations;
-        *recent = RecentSyncs { completed: recent.completed + 1, is_syncing: false, durations: [second, third, elapsed] };
+        *recent = RecentSyncs {
+            completed: recent.completed + 1,
+            is_syncing: false,
+            durations: [second, third, elapsed],
+        };
         drop(recent);
         let mut syncs = self.syncs.lock();
         if syncs.len() < Self::SYNCS_MAX {
@@ -61,8 +66,17 @@ impl ConsensusMetrics {
 
     /// Returns the disk-related fields of the node's progress.
     pub(crate) fn sync_progress(&self) -> Progress {
-        let RecentSyncs { completed, is_syncing, durations } = *self.recent.lock();
-        Progress { syncs: completed, is_syncing, recent_sync: durations.into_iter().min().unwrap_or_default(), ..Progress::default() }
+        let RecentSyncs {
+            completed,
+            is_syncing,
+            durations,
+        } = *self.recent.lock();
+        Progress {
+            syncs: completed,
+            is_syncing,
+            recent_sync: durations.into_iter().min().unwrap_or_default(),
+            ..Progress::default()
+        }
     }
 
     /// Returns the duration of each round of the log writer since the last call.
@@ -72,8 +86,8 @@ impl ConsensusMetrics {
     }
 }
 
-/// Creates a histogram whose buckets double from 0.3 ms (a fast disk) to 5 s (a client's timeout). One bucket boundary is 40 ms, the time
-/// that a lease allows for a sync.
+/// Creates a histogram whose buckets double from 0.3 ms (a fast disk) to 5 s (a client's timeout).
+/// One bucket boundary is 40 ms, the time that a lease allows for a sync.
 fn latency_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.04 / 128.0, 2.0, 15))
 }
@@ -92,7 +106,9 @@ impl Disk for TimedDisk {
     fn commit(&self, ops: Vec<DiskOp>) -> io::Result<()> {
         let started = Instant::now();
         self.1.recent.lock().is_syncing = true;
-        self.0.commit(ops).inspect(|()| self.1.record_sync(started.elapsed()))
+        self.0
+            .commit(ops)
+            .inspect(|()| self.1.record_sync(started.elapsed()))
     }
 
     fn entries(&self, from: u64, to: u64) -> io::Result<Vec<(u64, Bytes)>> {

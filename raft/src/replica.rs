@@ -1,10 +1,13 @@
-//! Adapts the state machine to openraft: applies committed entries, returns replies, and builds and installs snapshots.
+//! Adapts the state machine to openraft: applies committed entries, returns replies, and builds and
+//! installs snapshots.
 //!
-//! The leader decodes every command before it proposes it, so an entry that this version cannot decode was written by a newer version.
-//! Skipping or misreading it would make this replica diverge. The node stops instead, because losing one node is safer than having two
-//! different states.
+//! The leader decodes every command before it proposes it, so an entry that this version cannot
+//! decode was written by a newer version. Skipping or misreading it would make this replica
+//! diverge. The node stops instead, because losing one node is safer than having two different
+//! states.
 //!
-//! The state is held in memory only. At startup it is loaded from the snapshot, and openraft replays the log from there.
+//! The state is held in memory only. At startup it is loaded from the snapshot, and openraft
+//! replays the log from there.
 
 use crate::codec::{CodecError, command, snapshot, uploads};
 use crate::command_signals::CommandSignals;
@@ -15,7 +18,9 @@ use crate::shared_state::SharedState;
 use crate::site_clock::{SiteClock, SiteTime};
 use crate::state_hash::{self, HourlyStateHash};
 use crate::store::snapshots::Snapshots;
-use crate::types::{Entry, LogId, Payload, Replies, Snapshot, SnapshotMeta, StoredMembership, Types};
+use crate::types::{
+    Entry, LogId, Payload, Replies, Snapshot, SnapshotMeta, StoredMembership, Types,
+};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
 use labkeeper_audit::Archive;
@@ -34,20 +39,23 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::sync::{broadcast, watch};
 
-/// Capacity of the effect channel. Effects are hints: a slow listener that misses some reads the state instead, which does not show the
-/// order of the changes. The largest burst whose order matters is 10,000 simultaneous alarms. With their names, they take about 2 MB.
+/// Capacity of the effect channel. Effects are hints: a slow listener that misses some reads the
+/// state instead, which does not show the order of the changes. The largest burst whose order
+/// matters is 10,000 simultaneous alarms. With their names, they take about 2 MB.
 const EFFECT_QUEUE_MAX: usize = 16_384;
 
-/// Number of recent entries whose running hash is kept (512 KiB). At 4,000 entries a second this covers 16 s, so nodes that are seconds
-/// apart can still compare hashes.
+/// Number of recent entries whose running hash is kept (512 KiB). At 4,000 entries a second this
+/// covers 16 s, so nodes that are seconds apart can still compare hashes.
 const HASH_HISTORY_MAX: usize = 65_536;
 
-/// For tests only. This environment variable names a file. While that file exists, this node stores entries but applies none.
+/// For tests only. This environment variable names a file. While that file exists, this node stores
+/// entries but applies none.
 const APPLY_PAUSE_FILE: &str = "LABKEEPER_APPLY_PAUSE_FILE";
 /// How often a paused node checks the pause file. This is much shorter than the heartbeat interval.
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// This node's copy of the replicated state, with the channels that announce its changes. Clones share both.
+/// This node's copy of the replicated state, with the channels that announce its changes. Clones
+/// share both.
 #[derive(Clone)]
 pub struct Replica {
     machine: Arc<SharedState>,
@@ -87,7 +95,9 @@ impl HashHistory {
     }
 
     fn at(&self, index: LogIndex) -> Option<u64> {
-        self.hashes.get(usize::try_from(index.checked_sub(self.first)?).ok()?).copied()
+        self.hashes
+            .get(usize::try_from(index.checked_sub(self.first)?).ok()?)
+            .copied()
     }
 }
 
@@ -116,7 +126,8 @@ impl Replica {
         self.machine.read(reader)
     }
 
-    /// Returns a node's address. Heartbeats call this, so it never waits for an entry that is being applied.
+    /// Returns a node's address. Heartbeats call this, so it never waits for an entry that is being
+    /// applied.
     pub(crate) fn address_of(&self, id: NodeId) -> Option<String> {
         self.nodes.read().get(&id).cloned()
     }
@@ -127,7 +138,11 @@ impl Replica {
     }
 
     fn cache_node_addresses(&self, machine: &Machine) {
-        *self.nodes.write() = machine.nodes().iter().map(|(id, node)| (*id, node.grpc.clone())).collect();
+        *self.nodes.write() = machine
+            .nodes()
+            .iter()
+            .map(|(id, node)| (*id, node.grpc.clone()))
+            .collect();
     }
 
     /// Subscribes to the index of the last applied entry.
@@ -141,7 +156,8 @@ impl Replica {
         self.applying_large.load(Ordering::Relaxed)
     }
 
-    /// Subscribes to effects. Each is a hint that something changed, with the index of the entry that changed it.
+    /// Subscribes to effects. Each is a hint that something changed, with the index of the entry
+    /// that changed it.
     #[must_use]
     pub fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)> {
         self.effects.subscribe()
@@ -154,11 +170,15 @@ impl Replica {
 
     /// Stops the node because it cannot decode data that a newer version wrote.
     fn report_newer_version(&self, subject: &str, error: &CodecError) -> io::Error {
-        self.faults.report(ErrorCode::DataDirNewer, format!("{subject} was written by a newer version: {error}"));
+        self.faults.report(
+            ErrorCode::DataDirNewer,
+            format!("{subject} was written by a newer version: {error}"),
+        );
         io::Error::new(io::ErrorKind::InvalidData, error.clone())
     }
 
-    /// Returns the running hash after an entry. Returns `None` at feature level 1, or if the entry is not in the hash history.
+    /// Returns the running hash after an entry. Returns `None` at feature level 1, or if the entry
+    /// is not in the hash history.
     pub(crate) fn hash_at(&self, index: LogIndex) -> Option<u64> {
         self.hash_history.lock().at(index)
     }
@@ -177,7 +197,8 @@ impl Replica {
         self.clock.clone()
     }
 
-    /// Adds an entry to the running hash. Must be called before readers can see the entry's changes.
+    /// Adds an entry to the running hash. Must be called before readers can see the entry's
+    /// changes.
     fn hash_entry(&self, machine: &mut Machine, entry: &[u8], replies: &Replies) {
         machine.update_running_hash(entry, replies.0.iter().map(rejection_code));
         self.record_hash(machine);
@@ -185,7 +206,9 @@ impl Replica {
 
     fn record_hash(&self, machine: &Machine) {
         if let Some(hash) = machine.running_hash() {
-            self.hash_history.lock().push(machine.applied(), state_hash::truncate_hash(hash));
+            self.hash_history
+                .lock()
+                .push(machine.applied(), state_hash::truncate_hash(hash));
         }
     }
 
@@ -195,7 +218,8 @@ impl Replica {
         self.machine.change(change);
     }
 
-    /// Returns the index up to which a node is known to have stored the log durably, or 0 if it is unknown.
+    /// Returns the index up to which a node is known to have stored the log durably, or 0 if it is
+    /// unknown.
     #[must_use]
     pub fn durable_index_of(&self, node: NodeId) -> LogIndex {
         self.durable_indexes.lock().get(node)
@@ -215,7 +239,8 @@ impl Replica {
         self.machine.change(|current| *current = machine);
         self.applied.send_replace(index);
         self.command_signals.notify_all();
-        // Any part of the state may have changed. These effects make listeners read all of it again.
+        // Any part of the state may have changed. These effects make listeners read all of it
+        // again.
         let _ = self.effects.send((index, Effect::SiteChanged));
         let _ = self.effects.send((index, Effect::NodesChanged));
     }
@@ -236,20 +261,30 @@ impl Replica {
         };
         // Decode the whole batch before its first command changes the state.
         let (batch_time, commands) = command::decode_stamped_batch(batch.0.clone())?;
-        let commands = commands.iter().map(|bytes| command::decode(bytes)).collect::<Result<Vec<_>, _>>()?;
-        if commands.iter().any(|command| matches!(command, LogCommand::Part(part) if part.is_last)) {
+        let commands = commands
+            .iter()
+            .map(|bytes| command::decode(bytes))
+            .collect::<Result<Vec<_>, _>>()?;
+        if commands
+            .iter()
+            .any(|command| matches!(command, LogCommand::Part(part) if part.is_last))
+        {
             self.applying_large.store(true, Ordering::Relaxed);
             return run_blocking(|| self.apply_joined(log_id, batch_time, commands, &batch.0));
         }
-        Ok(self.machine.change(|machine| self.apply_commands(machine, log_id, batch_time, commands, &batch.0)))
+        Ok(self
+            .machine
+            .change(|machine| self.apply_commands(machine, log_id, batch_time, commands, &batch.0)))
     }
 
-    /// Returns the encoded command that a last part completes, or `None` if its earlier parts are not stored.
+    /// Returns the encoded command that a last part completes, or `None` if its earlier parts are
+    /// not stored.
     pub(crate) fn join_parts(&self, last: &CommandPart) -> Option<Vec<u8>> {
         uploads::join(&self.read(|machine| machine.uploaded_parts(&last.id)), last)
     }
 
-    /// Applies an entry with each last part replaced by its whole command. Only the parts of earlier entries count.
+    /// Applies an entry with each last part replaced by its whole command. Only the parts of
+    /// earlier entries count.
     fn apply_joined(
         &self,
         log_id: &LogId,
@@ -282,9 +317,14 @@ impl Replica {
         entry: &[u8],
     ) -> Replies {
         let (index, term) = (log_id.index, log_id.leader_id.term);
-        // An entry may be timestamped before a time correction and applied after it. Using its timestamp would undo the correction.
+        // An entry may be timestamped before a time correction and applied after it. Using its
+        // timestamp would undo the correction.
         let stamp = |machine: &Machine| {
-            let time = if batch_time.corrections < machine.time_corrections() { machine.time() } else { batch_time.time };
+            let time = if batch_time.corrections < machine.time_corrections() {
+                machine.time()
+            } else {
+                batch_time.time
+            };
             EntryStamp { index, time, term }
         };
         let previous_time = machine.time();
@@ -300,7 +340,9 @@ impl Replica {
                 if let Effect::SessionRenewed { node } | Effect::SessionChanged { node } = effect
                     && let Some(session) = machine.session(node).filter(|session| session.alive)
                 {
-                    self.durable_indexes.lock().record_renewal(node, session, index);
+                    self.durable_indexes
+                        .lock()
+                        .record_renewal(node, session, index);
                 }
                 if let Effect::CommandChanged { id } = effect {
                     self.command_signals.notify(id);
@@ -314,7 +356,9 @@ impl Replica {
         self.clock.on_applied(site_time(machine));
         self.hash_entry(machine, entry, &replies);
         self.audit_archive.record(machine);
-        if machine.running_hash().is_some() && state_hash::crosses_hour(previous_time, machine.time()) {
+        if machine.running_hash().is_some()
+            && state_hash::crosses_hour(previous_time, machine.time())
+        {
             self.hourly_hash.capture(machine);
         }
         replies
@@ -322,10 +366,14 @@ impl Replica {
 }
 
 fn site_time(machine: &Machine) -> SiteTime {
-    SiteTime { corrections: machine.time_corrections(), time: machine.time() }
+    SiteTime {
+        corrections: machine.time_corrections(),
+        time: machine.time(),
+    }
 }
 
-/// Returns the error code of a rejected command. A rejected setpoint is still recorded, so its code is in the record of an `Ok` reply.
+/// Returns the error code of a rejected command. A rejected setpoint is still recorded, so its code
+/// is in the record of an `Ok` reply.
 fn rejection_code(reply: &Result<Reply, Rejection>) -> Option<ErrorCode> {
     match reply {
         Err(rejection) => Some(rejection.code),
@@ -349,17 +397,30 @@ struct AppliedPosition {
 }
 
 impl<Rt> StateMachine<Rt> {
-    /// Restores the state from a snapshot. Without one, starts from the empty state before the first entry.
+    /// Restores the state from a snapshot. Without one, starts from the empty state before the
+    /// first entry.
     ///
     /// # Errors
     /// Returns [`CodecError`] if this version cannot decode the snapshot.
-    pub fn new(replica: Replica, snapshots: Snapshots, loaded: Option<(SnapshotMeta, Bytes)>) -> Result<Self, CodecError> {
+    pub fn new(
+        replica: Replica,
+        snapshots: Snapshots,
+        loaded: Option<(SnapshotMeta, Bytes)>,
+    ) -> Result<Self, CodecError> {
         let mut position = AppliedPosition::default();
         if let Some((meta, bytes)) = loaded {
             replica.replace(Machine::restore(snapshot::decode(&bytes)?));
-            position = AppliedPosition { applied: meta.last_log_id, membership: meta.last_membership };
+            position = AppliedPosition {
+                applied: meta.last_log_id,
+                membership: meta.last_membership,
+            };
         }
-        Ok(Self { replica, position: Arc::new(Mutex::new(position)), snapshots, _runtime: PhantomData })
+        Ok(Self {
+            replica,
+            position: Arc::new(Mutex::new(position)),
+            snapshots,
+            _runtime: PhantomData,
+        })
     }
 }
 
@@ -378,12 +439,22 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
     {
         while let Some((Entry { log_id, payload }, responder)) = entries.try_next().await? {
             wait_while_paused::<Rt>().await;
-            let is_large = matches!(&payload, Payload::Normal(batch) if batch.0.len() >= LARGE_COMMAND_BYTES);
+            let is_large =
+                matches!(&payload, Payload::Normal(batch) if batch.0.len() >= LARGE_COMMAND_BYTES);
             let apply = || self.replica.apply(&log_id, &payload);
-            self.replica.applying_large.store(is_large, Ordering::Relaxed);
-            let replies = if is_large { run_blocking(apply) } else { apply() };
+            self.replica
+                .applying_large
+                .store(is_large, Ordering::Relaxed);
+            let replies = if is_large {
+                run_blocking(apply)
+            } else {
+                apply()
+            };
             self.replica.applying_large.store(false, Ordering::Relaxed);
-            let replies = replies.map_err(|error| self.replica.report_newer_version(&format!("entry {}", log_id.index), &error))?;
+            let replies = replies.map_err(|error| {
+                self.replica
+                    .report_newer_version(&format!("entry {}", log_id.index), &error)
+            })?;
             {
                 let mut position = self.position.lock();
                 position.applied = Some(log_id);
@@ -391,7 +462,8 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
                     position.membership = StoredMembership::new(Some(log_id), membership);
                 }
             }
-            // Publish the index before the reply, so that a caller that has the reply can read the resulting state.
+            // Publish the index before the reply, so that a caller that has the reply can read the
+            // resulting state.
             self.replica.applied.send_replace(log_id.index);
             if let Some(responder) = responder {
                 responder.send(replies);
@@ -401,10 +473,16 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotEncoder {
-        // No entry is applied during the dump. It increments a few reference counts per record, which takes about 10 ms for 100,000
-        // commands, 10,000 audit entries and 10,000 setpoints.
-        let AppliedPosition { applied, membership } = self.position.lock().clone();
-        let meta = SnapshotMeta { last_log_id: applied, last_membership: membership };
+        // No entry is applied during the dump. It increments a few reference counts per record,
+        // which takes about 10 ms for 100,000 commands, 10,000 audit entries and 10,000 setpoints.
+        let AppliedPosition {
+            applied,
+            membership,
+        } = self.position.lock().clone();
+        let meta = SnapshotMeta {
+            last_log_id: applied,
+            last_membership: membership,
+        };
         SnapshotEncoder {
             dump: Some(Arc::new(self.replica.read(Machine::dump))),
             meta,
@@ -413,28 +491,45 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
         }
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Bytes) -> Result<(), io::Error> {
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        data: Bytes,
+    ) -> Result<(), io::Error> {
         self.replica.applying_large.store(true, Ordering::Relaxed);
         // Decode before saving: an unusable snapshot must not replace a usable one.
-        let dump =
-            run_blocking(|| snapshot::decode(&data)).map_err(|error| self.replica.report_newer_version("the leader's snapshot", &error))?;
+        let dump = run_blocking(|| snapshot::decode(&data)).map_err(|error| {
+            self.replica
+                .report_newer_version("the leader's snapshot", &error)
+        })?;
         self.snapshots.save(meta.clone(), move || data).await?;
-        self.replica.replace(run_blocking(|| Machine::restore(dump)));
+        self.replica
+            .replace(run_blocking(|| Machine::restore(dump)));
         self.replica.applying_large.store(false, Ordering::Relaxed);
-        *self.position.lock() = AppliedPosition { applied: meta.last_log_id, membership: meta.last_membership.clone() };
+        *self.position.lock() = AppliedPosition {
+            applied: meta.last_log_id,
+            membership: meta.last_membership.clone(),
+        };
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        Ok(self.snapshots.current().await?.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
+        Ok(self
+            .snapshots
+            .current()
+            .await?
+            .map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
 
-/// Returns at once unless [`APPLY_PAUSE_FILE`] is set. A test has no other way to stop only the state machine of a process.
+/// Returns at once unless [`APPLY_PAUSE_FILE`] is set. A test has no other way to stop only the
+/// state machine of a process.
 async fn wait_while_paused<Rt: AsyncRuntime>() {
     static FILE: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
         let path = PathBuf::from(std::env::var_os(APPLY_PAUSE_FILE)?);
-        tracing::warn!("{APPLY_PAUSE_FILE} is set: this node applies no entries while {path:?} exists. This is for tests only");
+        tracing::warn!(
+            "{APPLY_PAUSE_FILE} is set: this node applies no entries while {path:?} exists. This is for tests only"
+        );
         Some(path)
     });
     while FILE.as_ref().is_some_and(|file| file.exists()) {
@@ -454,16 +549,23 @@ impl<Rt: AsyncRuntime> RaftSnapshotBuilder<Types<Rt>> for SnapshotEncoder {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let dump = self.dump.take().ok_or_else(|| io::Error::other("this snapshot builder has already been used"))?;
+        let dump = self
+            .dump
+            .take()
+            .ok_or_else(|| io::Error::other("this snapshot builder has already been used"))?;
         let audit_archive = Arc::clone(&self.audit_archive);
         let encode = move || {
-            // A restart does not replay the log before a snapshot, so its audit entries must reach the archive first. A failure must not
-            // stop consensus. The node retries the write, and raises an alarm.
+            // A restart does not replay the log before a snapshot, so its audit entries must reach
+            // the archive first. A failure must not stop consensus. The node retries the write, and
+            // raises an alarm.
             let _ = audit_archive.flush();
             run_low_priority(move || snapshot::encode(&dump))
         };
         let bytes = self.snapshots.save(self.meta.clone(), encode).await?;
-        Ok(Snapshot { meta: self.meta.clone(), snapshot: bytes })
+        Ok(Snapshot {
+            meta: self.meta.clone(),
+            snapshot: bytes,
+        })
     }
 }
 
@@ -477,20 +579,51 @@ mod tests {
     fn timestamps_from_before_a_correction_do_not_undo_it() {
         use labkeeper_machine::{Dump, FeatureLevel, Operation, RequestOrigin};
         let replica = Replica::default();
-        replica.replace(Machine::restore(Dump { feature_level: FeatureLevel::Three, site_id: Some([1; 16]), ..Dump::default() }));
-        let correction = Operation::CorrectTime { to: Timestamp(100), corrections: 0 }.into_command(RequestOrigin::new("ann", ""));
-        let entries = [(0, 900, vec![correction, LogCommand::FireTimers]), (0, 901, vec![LogCommand::FireTimers]), (1, 102, vec![])];
+        replica.replace(Machine::restore(Dump {
+            feature_level: FeatureLevel::Three,
+            site_id: Some([1; 16]),
+            ..Dump::default()
+        }));
+        let correction = Operation::CorrectTime {
+            to: Timestamp(100),
+            corrections: 0,
+        }
+        .into_command(RequestOrigin::new("ann", ""));
+        let entries = [
+            (0, 900, vec![correction, LogCommand::FireTimers]),
+            (0, 901, vec![LogCommand::FireTimers]),
+            (1, 102, vec![]),
+        ];
         let apply = |(index, (corrections, time, commands)): (u64, (u64, i64, Vec<LogCommand>))| {
             let batch = command::encode_stamped_batch(
-                SiteTime { corrections, time: Timestamp(time) },
+                SiteTime {
+                    corrections,
+                    time: Timestamp(time),
+                },
                 commands.iter().map(command::encode).collect(),
             );
-            let id = LogId { leader_id: LeaderId { term: 1, node_id: NodeId(1) }, index };
-            replica.apply(&id, &Payload::Normal(EncodedBatch(batch))).expect("known commands");
+            let id = LogId {
+                leader_id: LeaderId {
+                    term: 1,
+                    node_id: NodeId(1),
+                },
+                index,
+            };
+            replica
+                .apply(&id, &Payload::Normal(EncodedBatch(batch)))
+                .expect("known commands");
             replica.read(Machine::time).0
         };
-        assert_eq!((1..).zip(entries).map(apply).collect::<Vec<_>>(), [100, 100, 102]);
-        assert_eq!(snapshot::decode(&snapshot::encode(&replica.read(Machine::dump))).expect("a snapshot").time_corrections, 1);
+        assert_eq!(
+            (1..).zip(entries).map(apply).collect::<Vec<_>>(),
+            [100, 100, 102]
+        );
+        assert_eq!(
+            snapshot::decode(&snapshot::encode(&replica.read(Machine::dump)))
+                .expect("a snapshot")
+                .time_corrections,
+            1
+        );
     }
 
     #[test]
@@ -498,25 +631,60 @@ mod tests {
         use labkeeper_machine::documents::{Content, DocumentChange, DocumentKind, hash};
         use labkeeper_machine::{Dump, FeatureLevel, Operation, RequestOrigin};
         use sha2::{Digest as _, Sha256};
-        let photo: Vec<u8> = (0..2_000_u32).flat_map(|number| Sha256::digest(number.to_be_bytes())).collect();
-        let content = Some(Content { text: "cards = []".into(), images: BTreeMap::from([("rig.png".to_owned(), hash(&photo))]) });
+        let photo: Vec<u8> = (0..2_000_u32)
+            .flat_map(|number| Sha256::digest(number.to_be_bytes()))
+            .collect();
+        let content = Some(Content {
+            text: "cards = []".into(),
+            images: BTreeMap::from([("rig.png".to_owned(), hash(&photo))]),
+        });
         let new_images = BTreeMap::from([(hash(&photo), Arc::<[u8]>::from(photo))]);
-        let change = DocumentChange { kind: DocumentKind::Screen, name: "rig".into(), expected_revision: None, content, new_images };
+        let change = DocumentChange {
+            kind: DocumentKind::Screen,
+            name: "rig".into(),
+            expected_revision: None,
+            content,
+            new_images,
+        };
         let save = Operation::ChangeDocument(change).into_command(RequestOrigin::new("ann", ""));
         let parts = uploads::split(&command::encode(&save)).expect("parts");
         let replica = Replica::default();
-        replica.replace(Machine::restore(Dump { feature_level: FeatureLevel::Four, site_id: Some([1; 16]), ..Dump::default() }));
+        replica.replace(Machine::restore(Dump {
+            feature_level: FeatureLevel::Four,
+            site_id: Some([1; 16]),
+            ..Dump::default()
+        }));
         let apply = |part: &CommandPart| {
-            let batch = command::encode_batch(Timestamp(5), vec![command::encode(&LogCommand::Part(part.clone()))]);
+            let batch = command::encode_batch(
+                Timestamp(5),
+                vec![command::encode(&LogCommand::Part(part.clone()))],
+            );
             assert!(batch.len() <= crate::propose::BATCH_BYTES_MAX);
-            let id = LogId { leader_id: LeaderId { term: 1, node_id: NodeId(1) }, index: replica.read(Machine::applied) + 1 };
-            let replies = replica.apply(&id, &Payload::Normal(EncodedBatch(batch))).expect("a known command");
-            replica.replace(Machine::restore(snapshot::decode(&snapshot::encode(&replica.read(Machine::dump))).expect("a snapshot")));
-            (replies.0[0].is_ok(), replica.read(|machine| machine.documents().version))
+            let id = LogId {
+                leader_id: LeaderId {
+                    term: 1,
+                    node_id: NodeId(1),
+                },
+                index: replica.read(Machine::applied) + 1,
+            };
+            let replies = replica
+                .apply(&id, &Payload::Normal(EncodedBatch(batch)))
+                .expect("a known command");
+            replica.replace(Machine::restore(
+                snapshot::decode(&snapshot::encode(&replica.read(Machine::dump)))
+                    .expect("a snapshot"),
+            ));
+            (
+                replies.0[0].is_ok(),
+                replica.read(|machine| machine.documents().version),
+            )
         };
         let (last, earlier) = parts.split_last().expect("a last part");
         for part in earlier {
-            assert_eq!([apply(last), apply(part), apply(part)], [(false, 0), (true, 0), (true, 0)]);
+            assert_eq!(
+                [apply(last), apply(part), apply(part)],
+                [(false, 0), (true, 0), (true, 0)]
+            );
         }
         assert_eq!([apply(last), apply(last)], [(true, 1), (false, 1)]);
         assert!(replica.read(Machine::dump).uploads.is_empty());
@@ -526,16 +694,35 @@ mod tests {
     #[test]
     fn entry_from_newer_version_stops_the_node_without_changing_state() {
         let replica = Replica::default();
-        let id = LogId { leader_id: LeaderId { term: 1, node_id: NodeId(1) }, index: 7 };
+        let id = LogId {
+            leader_id: LeaderId {
+                term: 1,
+                node_id: NodeId(1),
+            },
+            index: 7,
+        };
         let known = command::encode(&LogCommand::ExpireCommands);
         // A kind of command that this version does not have.
         let unknown = Bytes::from_static(&[0xa2, 0x38, 0x00]);
-        let batch = Payload::Normal(EncodedBatch(command::encode_batch(Timestamp(5), vec![known, unknown])));
-        let error = replica.apply(&id, &batch).expect_err("the command is unknown");
-        assert_eq!((replica.read(Machine::applied), replica.read(Machine::time)), (0, Timestamp(0)));
+        let batch = Payload::Normal(EncodedBatch(command::encode_batch(
+            Timestamp(5),
+            vec![known, unknown],
+        )));
+        let error = replica
+            .apply(&id, &batch)
+            .expect_err("the command is unknown");
+        assert_eq!(
+            (replica.read(Machine::applied), replica.read(Machine::time)),
+            (0, Timestamp(0))
+        );
         let _ = replica.report_newer_version("entry 7", &error);
         let fault = replica.faults().current().expect("a fault was reported");
         assert_eq!(fault.code, ErrorCode::DataDirNewer);
-        assert!(fault.message.starts_with("entry 7 was written by a newer version"), "{fault}");
+        assert!(
+            fault
+                .message
+                .starts_with("entry 7 was written by a newer version"),
+            "{fault}"
+        );
     }
 }

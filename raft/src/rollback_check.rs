@@ -1,13 +1,16 @@
-//! Detects a node whose disk was rolled back to an older copy, by tracking how much of the log each node must have stored. A node with a
-//! shorter log has lost entries that it acknowledged, and must not vote.
+//! Detects a node whose disk was rolled back to an older copy, by tracking how much of the log each
+//! node must have stored. A node with a shorter log has lost entries that it acknowledged, and must
+//! not vote.
 //!
-//! A node renews its session only if the entry of its last confirmed renewal is on its own disk (see [`Cluster::durable_index`]). Its lease
-//! expires unless a renewal is confirmed within the lease duration. A renewal therefore proves that the node has stored the renewal from
-//! one lease duration earlier. The first renewal proves that it has stored the entry that opened its session.
+//! A node renews its session only if the entry of its last confirmed renewal is on its own disk
+//! (see [`Cluster::durable_index`]). Its lease expires unless a renewal is confirmed within the
+//! lease duration. A renewal therefore proves that the node has stored the renewal from one lease
+//! duration earlier. The first renewal proves that it has stored the entry that opened its session.
 //!
-//! Each node derives these lower bounds from the entries that it applies; they are not replicated. A node that has just started from a
-//! snapshot needs one lease duration of renewals to rebuild them. The leader has better bounds, because it also records which entries each
-//! node has acknowledged.
+//! Each node derives these lower bounds from the entries that it applies; they are not replicated.
+//! A node that has just started from a snapshot needs one lease duration of renewals to rebuild
+//! them. The leader has better bounds, because it also records which entries each node has
+//! acknowledged.
 //!
 //! [`Cluster::durable_index`]: crate::Cluster::durable_index
 
@@ -18,26 +21,38 @@ use openraft_rt::{AsyncRuntime, WatchReceiver as _};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// How long to wait for the Raft core to publish its last log index. It does so after startup and after each write.
+/// How long to wait for the Raft core to publish its last log index. It does so after startup and
+/// after each write.
 const LOG_END_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns whether this node's log reaches `durable_index`. Another node knows that this node once stored the log up to that index.
+/// Returns whether this node's log reaches `durable_index`. Another node knows that this node once
+/// stored the log up to that index.
 pub fn log_reaches<Rt: AsyncRuntime>(raft: &RaftOf<Rt>, durable_index: LogIndex) -> bool {
     durable_index == 0 || raft.metrics().borrow_watched().last_log_index >= Some(durable_index)
 }
 
-/// Waits briefly for this node's log to reach `durable_index`. If it does not, returns the index at which the log ends.
-pub async fn detect_rollback<Rt: AsyncRuntime>(raft: &RaftOf<Rt>, durable_index: LogIndex) -> Option<LogIndex> {
+/// Waits briefly for this node's log to reach `durable_index`. If it does not, returns the index at
+/// which the log ends.
+pub async fn detect_rollback<Rt: AsyncRuntime>(
+    raft: &RaftOf<Rt>,
+    durable_index: LogIndex,
+) -> Option<LogIndex> {
     let reached = raft
         .wait(Some(LOG_END_TIMEOUT))
-        .metrics(move |metrics| metrics.last_log_index >= Some(durable_index), "log reaches the acknowledged index")
+        .metrics(
+            move |metrics| metrics.last_log_index >= Some(durable_index),
+            "log reaches the acknowledged index",
+        )
         .await;
     if reached.is_ok() {
         return None;
     }
     let metrics = raft.metrics().borrow_watched().clone();
-    // A Raft core that has not published an index yet is still starting on a busy host. An emptied log is detected when it is opened.
-    metrics.last_log_index.filter(|last| *last < durable_index && metrics.running_state.is_ok())
+    // A Raft core that has not published an index yet is still starting on a busy host. An emptied
+    // log is detected when it is opened.
+    metrics
+        .last_log_index
+        .filter(|last| *last < durable_index && metrics.running_state.is_ok())
 }
 
 /// For each node, a lower bound on the log index that it has stored durably.
@@ -47,7 +62,8 @@ pub(crate) struct DurableIndexes(BTreeMap<NodeId, Renewals>);
 #[derive(Debug, Default)]
 struct Renewals {
     session: SessionId,
-    /// The log indexes of the session's opening and its latest renewals, covering one lease duration.
+    /// The log indexes of the session's opening and its latest renewals, covering one lease
+    /// duration.
     entries: VecDeque<LogIndex>,
     /// Whether the first element of `entries` is the session's opening.
     starts_at_opening: bool,
@@ -68,12 +84,22 @@ impl DurableIndexes {
             };
         }
         renewals.entries.push_back(entry);
-        // Keep as many renewals as fit into one lease, given that nodes renew slightly early in order to share a log entry. Keep three
-        // more: one that was brought forward for the same reason, and one in flight at each end of the lease.
-        let interval_ms = session.terms.renew.saturating_sub(LeaseTerms::RENEWAL_WAIT).as_millis().max(1);
+        // Keep as many renewals as fit into one lease, given that nodes renew slightly early in
+        // order to share a log entry. Keep three more: one that was brought forward for the same
+        // reason, and one in flight at each end of the lease.
+        let interval_ms = session
+            .terms
+            .renew
+            .saturating_sub(LeaseTerms::RENEWAL_WAIT)
+            .as_millis()
+            .max(1);
         let renewals_per_lease = session.terms.lease.as_millis().div_ceil(interval_ms);
         let first = renewals.entries.front().copied().unwrap_or_default();
-        if renewals.entries.len() > usize::try_from(renewals_per_lease).unwrap_or(usize::MAX).saturating_add(3) {
+        if renewals.entries.len()
+            > usize::try_from(renewals_per_lease)
+                .unwrap_or(usize::MAX)
+                .saturating_add(3)
+        {
             renewals.entries.pop_front();
             renewals.starts_at_opening = false;
             renewals.durable_index = renewals.durable_index.max(first);
@@ -82,7 +108,8 @@ impl DurableIndexes {
         }
     }
 
-    /// Records that a node has acknowledged a committed entry. Only the leader has this information.
+    /// Records that a node has acknowledged a committed entry. Only the leader has this
+    /// information.
     pub(crate) fn confirm(&mut self, node: NodeId, entry: LogIndex) {
         let renewals = self.0.entry(node).or_default();
         renewals.durable_index = renewals.durable_index.max(entry);
@@ -90,7 +117,9 @@ impl DurableIndexes {
 
     /// Returns the index up to which a node is known to have stored the log, or 0 if it is unknown.
     pub(crate) fn get(&self, node: NodeId) -> LogIndex {
-        self.0.get(&node).map_or(0, |renewals| renewals.durable_index)
+        self.0
+            .get(&node)
+            .map_or(0, |renewals| renewals.durable_index)
     }
 }
 
@@ -108,22 +137,43 @@ mod tests {
             drift_ppm: 10_000,
         };
         let at = Timestamp::from_millis(0);
-        Session { id, seq, alive: true, opened: at, renewed: at, lapse: Duration::ZERO, ended: None, terms }
+        Session {
+            id,
+            seq,
+            alive: true,
+            opened: at,
+            renewed: at,
+            lapse: Duration::ZERO,
+            ended: None,
+            terms,
+        }
     }
 
     #[test]
     fn renewal_proves_the_opening_and_the_renewal_one_lease_earlier() {
         let mut indexes = DurableIndexes::default();
         indexes.record_renewal(NodeId(7), &session(SessionId(1), 0), 100);
-        assert_eq!(indexes.get(NodeId(7)), 0, "the node may have lost power before it stored this entry");
+        assert_eq!(
+            indexes.get(NodeId(7)),
+            0,
+            "the node may have lost power before it stored this entry"
+        );
         indexes.record_renewal(NodeId(7), &session(SessionId(1), 1), 110);
         assert_eq!(indexes.get(NodeId(7)), 100);
         for seq in 2..=20 {
             indexes.record_renewal(NodeId(7), &session(SessionId(1), seq), 100 + 10 * seq);
         }
-        assert_eq!(indexes.get(NodeId(7)), 210, "nine renewals before entry 300");
+        assert_eq!(
+            indexes.get(NodeId(7)),
+            210,
+            "nine renewals before entry 300"
+        );
         indexes.record_renewal(NodeId(7), &session(SessionId(2), 0), 400);
-        assert_eq!(indexes.get(NodeId(7)), 210, "the new session's process uses the same disk");
+        assert_eq!(
+            indexes.get(NodeId(7)),
+            210,
+            "the new session's process uses the same disk"
+        );
         assert_eq!(indexes.get(NodeId(8)), 0);
     }
 

@@ -1,8 +1,10 @@
-//! Shares the state machine between readers and the applier, so that a slow reader does not block the applier.
+//! Shares the state machine between readers and the applier, so that a slow reader does not block
+//! the applier.
 //!
-//! The applier waits a short time for readers. If one is still reading, the applier leaves that copy of the state to it and continues on a
-//! new copy. A reader therefore sees one consistent state for as long as it needs. It delays an entry by at most [`READER_WAIT_MAX`] plus
-//! the time to make one copy.
+//! The applier waits a short time for readers. If one is still reading, the applier leaves that
+//! copy of the state to it and continues on a new copy. A reader therefore sees one consistent
+//! state for as long as it needs. It delays an entry by at most [`READER_WAIT_MAX`] plus the time
+//! to make one copy.
 
 use crate::run_blocking::run_blocking;
 use labkeeper_machine::Machine;
@@ -10,10 +12,11 @@ use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a thread waits for the lock before it moves its other tasks to another thread. This is the time to apply ten typical entries,
-/// and a tenth of a heartbeat interval.
+/// How long a thread waits for the lock before it moves its other tasks to another thread. This is
+/// the time to apply ten typical entries, and a tenth of a heartbeat interval.
 const INLINE_WAIT_MAX: Duration = Duration::from_millis(5);
-/// How long the applier waits for readers. Copying a state with 100,000 commands takes about as long, so a shorter wait would gain little.
+/// How long the applier waits for readers. Copying a state with 100,000 commands takes about as
+/// long, so a shorter wait would gain little.
 const READER_WAIT_MAX: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
@@ -28,8 +31,11 @@ impl SharedState {
     /// Reads the state. Entries that are applied meanwhile are not visible to `reader`.
     pub(crate) fn read<T>(&self, reader: impl FnOnce(&Machine) -> T) -> T {
         let current = self.current.read().clone();
-        // The wait is long if a large entry is being applied. The read is recursive because the caller may be inside another read.
-        let machine = current.try_read_for(INLINE_WAIT_MAX).unwrap_or_else(|| run_blocking(|| current.read_recursive()));
+        // The wait is long if a large entry is being applied. The read is recursive because the
+        // caller may be inside another read.
+        let machine = current
+            .try_read_for(INLINE_WAIT_MAX)
+            .unwrap_or_else(|| run_blocking(|| current.read_recursive()));
         reader(&machine)
     }
 
@@ -37,12 +43,15 @@ impl SharedState {
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Machine) -> T) -> T {
         let _write_guard = self.write_lock.lock();
         let current = self.current.read().clone();
-        if let Some(mut machine) =
-            current.try_write_for(INLINE_WAIT_MAX).or_else(|| run_blocking(|| current.try_write_for(READER_WAIT_MAX - INLINE_WAIT_MAX)))
+        if let Some(mut machine) = current
+            .try_write_for(INLINE_WAIT_MAX)
+            .or_else(|| run_blocking(|| current.try_write_for(READER_WAIT_MAX - INLINE_WAIT_MAX)))
         {
             return change(&mut machine);
         }
-        let copy = Arc::new(RwLock::new(run_blocking(|| current.read_recursive().clone())));
+        let copy = Arc::new(RwLock::new(run_blocking(|| {
+            current.read_recursive().clone()
+        })));
         // Lock the copy before publishing it. Otherwise another slow reader could lock it first.
         let mut machine = copy.write();
         *self.current.write() = copy.clone();
@@ -67,11 +76,22 @@ mod tests {
                 let applier = state.clone();
                 let (done, is_done) = mpsc::channel();
                 std::thread::spawn(move || {
-                    applier.change(|machine| machine.advance(EntryStamp { index, time: Timestamp(0), term: 1 }));
+                    applier.change(|machine| {
+                        machine.advance(EntryStamp {
+                            index,
+                            time: Timestamp(0),
+                            term: 1,
+                        })
+                    });
                     done.send(())
                 });
-                is_done.recv_timeout(Duration::from_secs(30)).expect("the applier does not wait for the reader");
-                assert_eq!((before.applied(), state.read(Machine::applied)), (index - 1, index));
+                is_done
+                    .recv_timeout(Duration::from_secs(30))
+                    .expect("the applier does not wait for the reader");
+                assert_eq!(
+                    (before.applied(), state.read(Machine::applied)),
+                    (index - 1, index)
+                );
             });
         }
     }

@@ -1,4 +1,5 @@
-//! Tracks the site time on one node. The site time follows the voters' clocks, but it does not follow a clock jump.
+//! Tracks the site time on one node. The site time follows the voters' clocks, but it does not
+//! follow a clock jump.
 //!
 //! ```text
 //!   start ── does a peer have the site time? ── yes: use it
@@ -11,11 +12,13 @@
 //!       └────── the clocks return, or the site time is corrected ◄┘
 //! ```
 //!
-//! A computer without a battery clock starts with an old time, and is set later. The leader therefore accepts a forward jump at once during
-//! the start window, and whenever the clocks have been behind the log since the start.
+//! A computer without a battery clock starts with an old time, and is set later. The leader
+//! therefore accepts a forward jump at once during the start window, and whenever the clocks have
+//! been behind the log since the start.
 //!
-//! Tokens, deadlines and retention depend on the site time, so one bad time server must not be able to move it. [`SiteTimeTracker`] does no
-//! I/O and reads no clock. [`SiteClock`] adds the lock and the boot clock. `majority_time` selects the clock that represents the voters.
+//! Tokens, deadlines and retention depend on the site time, so one bad time server must not be able
+//! to move it. [`SiteTimeTracker`] does no I/O and reads no clock. [`SiteClock`] adds the lock and
+//! the boot clock. `majority_time` selects the clock that represents the voters.
 
 use crate::majority_time::{MajorityTime, SKEW_MAX};
 use labkeeper_model::{Moment, Timestamp};
@@ -24,29 +27,33 @@ use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The largest step that the site time follows immediately. It is twice the tolerated clock skew, so a change of the median among agreeing
-/// clocks is not a jump.
+/// The largest step that the site time follows immediately. It is twice the tolerated clock skew,
+/// so a change of the median among agreeing clocks is not a jump.
 const STEP_MAX: Duration = Duration::from_secs(2);
-/// A forward jump is accepted once it has persisted for a time equal to its size, clamped to these bounds. Time services repeat a query
-/// within about a minute, and a day gives an administrator time to react to the alarm.
+/// A forward jump is accepted once it has persisted for a time equal to its size, clamped to these
+/// bounds. Time services repeat a query within about a minute, and a day gives an administrator
+/// time to react to the alarm.
 const ACCEPT_AFTER_MIN: Duration = Duration::from_secs(60);
 const ACCEPT_AFTER_MAX: Duration = Duration::from_secs(86_400);
-/// If the clocks are behind by at most this much, the site time is slewed towards them. That takes at most 200 minutes.
+/// If the clocks are behind by at most this much, the site time is slewed towards them. That takes
+/// at most 200 minutes.
 const SLEW_MAX: Duration = Duration::from_secs(60);
-/// While slewing, the site time runs slow by one part in this many. That is half of the rate that the recorder's clock can follow.
+/// While slewing, the site time runs slow by one part in this many. That is half of the rate that
+/// the recorder's clock can follow.
 const SLEW_DIVISOR: u32 = 200;
-/// For this long after the site time has skipped ahead, clocks that go back can undo the skip. A time service corrects a host within
-/// minutes of its boot.
+/// For this long after the site time has skipped ahead, clocks that go back can undo the skip. A
+/// time service corrects a host within minutes of its boot.
 const UNDO_WITHIN: Duration = Duration::from_secs(3_600);
 /// How long the clocks must stay behind before a skip is undone. This spans several comparisons.
 const UNDO_AFTER: Duration = Duration::from_secs(5);
-/// For this long after a restart of the whole site, clocks that jump ahead are trusted as they are at the start itself. After a power cut,
-/// the network and its time server can need ten minutes.
+/// For this long after a restart of the whole site, clocks that jump ahead are trusted as they are
+/// at the start itself. After a power cut, the network and its time server can need ten minutes.
 const START_WINDOW: Duration = Duration::from_secs(900);
 /// How long such a jump must last. A second comparison has then seen it.
 const START_ACCEPT_AFTER: Duration = Duration::from_millis(500);
 
-/// A site time, with the number of time corrections that preceded it. Times with different correction counts are not comparable.
+/// A site time, with the number of time corrections that preceded it. Times with different
+/// correction counts are not comparable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SiteTime {
     pub(crate) corrections: u64,
@@ -80,7 +87,8 @@ pub struct ClockJump {
 }
 
 impl ClockJump {
-    /// Returns how far the clocks are ahead of the site time, in milliseconds. Negative if they are behind.
+    /// Returns how far the clocks are ahead of the site time, in milliseconds. Negative if they are
+    /// behind.
     #[must_use]
     pub const fn ahead_ms(&self) -> i64 {
         self.clocks.as_millis() - self.site.as_millis()
@@ -109,9 +117,11 @@ struct SiteTimeTracker {
     clocks: Option<ClockReading>,
     /// The latest time in the log.
     log: SiteTime,
-    /// Whether the clocks have agreed with `site` since the start. Before that, `site` is only a lower bound taken from the log.
+    /// Whether the clocks have agreed with `site` since the start. Before that, `site` is only a
+    /// lower bound taken from the log.
     is_confirmed: bool,
-    /// Whether too many voters run version 0.1, which does not report its clock. Each leader then uses its own clock.
+    /// Whether too many voters run version 0.1, which does not report its clock. Each leader then
+    /// uses its own clock.
     uses_own_clock: bool,
     /// When the current jump was first observed.
     jump_since: Option<Moment>,
@@ -134,10 +144,14 @@ impl SiteTimeTracker {
         if log.corrections > self.log.corrections {
             // A jump that was accepted without a wait can be undone, like the skip at the start.
             self.recent_skip = skipped.filter(|_| self.is_starting(now));
-            // A correction accepts the clocks. The time in the entry is only a lower bound, because it is stale if the entry is replayed
-            // after a restart. The bound matters if the clocks have jumped ahead since this node's last comparison.
-            self.clocks = self.clocks.map(|clocks| ClockReading(now, clocks.at(now).max(log.time)));
-            (self.site, self.jump_since, self.is_confirmed) = (self.clocks, None, self.clocks.is_some());
+            // A correction accepts the clocks. The time in the entry is only a lower bound, because
+            // it is stale if the entry is replayed after a restart. The bound matters if the clocks
+            // have jumped ahead since this node's last comparison.
+            self.clocks = self
+                .clocks
+                .map(|clocks| ClockReading(now, clocks.at(now).max(log.time)));
+            (self.site, self.jump_since, self.is_confirmed) =
+                (self.clocks, None, self.clocks.is_some());
         } else if is_skip {
             self.recent_skip = skipped;
         }
@@ -146,7 +160,8 @@ impl SiteTimeTracker {
     }
 
     fn start_window(&self, now: Moment) -> Duration {
-        self.start_window_end.map_or(Duration::ZERO, |end| end.saturating_since(now))
+        self.start_window_end
+            .map_or(Duration::ZERO, |end| end.saturating_since(now))
     }
 
     /// Whether the site time may come from clocks that no time service had set yet.
@@ -156,11 +171,13 @@ impl SiteTimeTracker {
 
     /// Returns how far the site time has skipped ahead recently, for example at startup.
     fn undoable_skip(&self) -> Duration {
-        self.recent_skip.filter(|(at, _)| self.log.time.saturating_since(*at) <= UNDO_WITHIN).map_or(Duration::ZERO, |(_, skipped)| skipped)
+        self.recent_skip
+            .filter(|(at, _)| self.log.time.saturating_since(*at) <= UNDO_WITHIN)
+            .map_or(Duration::ZERO, |(_, skipped)| skipped)
     }
 
-    /// Advances the site time to the log's time, which only a correction can set back. A small lead of the log is tolerated while the
-    /// clocks are followed, because they catch up within seconds.
+    /// Advances the site time to the log's time, which only a correction can set back. A small lead
+    /// of the log is tolerated while the clocks are followed, because they catch up within seconds.
     fn keep_up_with_log(&mut self, now: Moment) {
         let Some(site) = self.site else { return };
         let lead = self.log.time.saturating_since(site.at(now));
@@ -171,53 +188,91 @@ impl SiteTimeTracker {
     }
 
     fn on_comparison(&mut self, now: Moment, comparison: ClockComparison) {
-        let peer = comparison.leader.or(comparison.peer.filter(|_| self.site.is_none()));
-        // A running node learns of a correction only from the log, so that its clock and its stored timers move together.
+        let peer = comparison
+            .leader
+            .or(comparison.peer.filter(|_| self.site.is_none()));
+        // A running node learns of a correction only from the log, so that its clock and its stored
+        // timers move together.
         let known = self.log.corrections;
-        if let Some(peer) = peer.filter(|peer| peer.corrections == known || (peer.corrections > known && self.site.is_none())) {
-            self.start_window_end.get_or_insert(now.saturating_add(comparison.start_window.min(START_WINDOW)));
+        if let Some(peer) = peer.filter(|peer| {
+            peer.corrections == known || (peer.corrections > known && self.site.is_none())
+        }) {
+            self.start_window_end
+                .get_or_insert(now.saturating_add(comparison.start_window.min(START_WINDOW)));
             if peer.corrections > self.log.corrections {
-                (self.log, self.recent_skip) = (SiteTime { time: Timestamp(0), ..peer }, None);
+                (self.log, self.recent_skip) = (
+                    SiteTime {
+                        time: Timestamp(0),
+                        ..peer
+                    },
+                    None,
+                );
             }
             (self.site, self.is_confirmed) = (Some(ClockReading(now, peer.time)), true);
             self.keep_up_with_log(now);
         }
         match (comparison.majority, comparison.median) {
-            (MajorityTime::Time(majority), MajorityTime::Time(median)) => self.follow(now, majority, median),
-            (MajorityTime::Unreported, _) => {
-                (self.uses_own_clock, self.site, self.jump_since, self.is_confirmed) = (true, None, None, false)
+            (MajorityTime::Time(majority), MajorityTime::Time(median)) => {
+                self.follow(now, majority, median)
             }
-            // Keep extrapolating the last result with the boot clock, which drifts by about a second over several hours.
+            (MajorityTime::Unreported, _) => {
+                (
+                    self.uses_own_clock,
+                    self.site,
+                    self.jump_since,
+                    self.is_confirmed,
+                ) = (true, None, None, false)
+            }
+            // Keep extrapolating the last result with the boot clock, which drifts by about a
+            // second over several hours.
             _ => {}
         }
     }
 
-    /// Follows the voters' clocks if they are close to the site time, or ahead of it at startup. Otherwise records a jump, and slews the
-    /// site time if the clocks are only slightly behind.
+    /// Follows the voters' clocks if they are close to the site time, or ahead of it at startup.
+    /// Otherwise records a jump, and slews the site time if the clocks are only slightly behind.
     fn follow(&mut self, now: Moment, majority: Timestamp, median: Timestamp) {
         self.uses_own_clock = false;
-        self.start_window_end.get_or_insert(if self.is_restart { now.saturating_add(START_WINDOW) } else { now });
+        self.start_window_end.get_or_insert(if self.is_restart {
+            now.saturating_add(START_WINDOW)
+        } else {
+            now
+        });
         let site = self.site.map_or(self.log.time, |site| site.at(now));
         let is_near = |time: &Timestamp| distance(*time, site) <= STEP_MAX;
         let after_start = (!self.is_confirmed && majority > site).then_some(majority);
         let clocks = after_start.unwrap_or(median);
         let previous_clocks = self.clocks.replace(ClockReading(now, clocks));
-        // Once the site has run in holdover, only a correction may skip ahead. It keeps the remaining time of the timers.
-        if let Some(time) = [majority, median].into_iter().find(is_near).or(after_start.filter(|_| self.jump_since.is_none())) {
-            (self.site, self.is_confirmed, self.jump_since) = (Some(ClockReading(now, time)), true, None);
+        // Once the site has run in holdover, only a correction may skip ahead. It keeps the
+        // remaining time of the timers.
+        if let Some(time) = [majority, median]
+            .into_iter()
+            .find(is_near)
+            .or(after_start.filter(|_| self.jump_since.is_none()))
+        {
+            (self.site, self.is_confirmed, self.jump_since) =
+                (Some(ClockReading(now, time)), true, None);
             return;
         }
-        let same_jump = previous_clocks.filter(|previous| self.jump_since.is_some() && distance(previous.at(now), clocks) <= STEP_MAX);
+        let same_jump = previous_clocks.filter(|previous| {
+            self.jump_since.is_some() && distance(previous.at(now), clocks) <= STEP_MAX
+        });
         let lead = site.saturating_since(clocks);
         let slewing = same_jump.filter(|_| lead <= SLEW_MAX);
-        let slew = slewing.map_or(Duration::ZERO, |previous| lead.min(now.saturating_since(previous.0) / SLEW_DIVISOR));
+        let slew = slewing.map_or(Duration::ZERO, |previous| {
+            lead.min(now.saturating_since(previous.0) / SLEW_DIVISOR)
+        });
         self.site = Some(ClockReading(now.saturating_add(slew), site));
         self.jump_since = same_jump.and(self.jump_since).or(Some(now));
     }
 
     fn jump(&self, now: Moment) -> Option<ClockJump> {
         self.jump_since?;
-        Some(ClockJump { clocks: self.clocks?.at(now), site: self.site?.at(now), corrections: self.log.corrections })
+        Some(ClockJump {
+            clocks: self.clocks?.at(now),
+            site: self.site?.at(now),
+            corrections: self.log.corrections,
+        })
     }
 
     /// Returns the current jump if the site should accept it now, without an administrator.
@@ -230,23 +285,41 @@ impl SiteTimeTracker {
         } else if jump.clocks > jump.site {
             jump_age >= size.clamp(ACCEPT_AFTER_MIN, ACCEPT_AFTER_MAX)
         } else {
-            // The clocks contradict only the recent skip. They agree with every time that the site recorded before it.
-            jump_age >= UNDO_AFTER && size > SLEW_MAX && size <= self.undoable_skip().saturating_add(STEP_MAX)
+            // The clocks contradict only the recent skip. They agree with every time that the site
+            // recorded before it.
+            jump_age >= UNDO_AFTER
+                && size > SLEW_MAX
+                && size <= self.undoable_skip().saturating_add(STEP_MAX)
         };
         is_due.then_some(jump)
     }
 
-    /// Returns the site time. This node's own clock is used if it is within the tolerated skew, because it is more precise than a
-    /// comparison.
+    /// Returns the site time. This node's own clock is used if it is within the tolerated skew,
+    /// because it is more precise than a comparison.
     fn time(&self, now: Moment, own_clock: Timestamp) -> Option<Timestamp> {
-        let site = self.site.map(|site| site.at(now)).or(self.uses_own_clock.then_some(own_clock))?;
-        Some(if distance(own_clock, site) <= SKEW_MAX { own_clock } else { site })
+        let site = self
+            .site
+            .map(|site| site.at(now))
+            .or(self.uses_own_clock.then_some(own_clock))?;
+        Some(if distance(own_clock, site) <= SKEW_MAX {
+            own_clock
+        } else {
+            site
+        })
     }
 
     fn stamp(&self, now: Moment, own_clock: Timestamp) -> SiteTime {
-        // A log without a time belongs to a site that is being initialized, which has no other node.
-        let unknown = if self.log.time == Timestamp(0) { own_clock } else { own_clock.min(self.log.time) };
-        SiteTime { corrections: self.log.corrections, time: self.time(now, own_clock).unwrap_or(unknown) }
+        // A log without a time belongs to a site that is being initialized, which has no other
+        // node.
+        let unknown = if self.log.time == Timestamp(0) {
+            own_clock
+        } else {
+            own_clock.min(self.log.time)
+        };
+        SiteTime {
+            corrections: self.log.corrections,
+            time: self.time(now, own_clock).unwrap_or(unknown),
+        }
     }
 }
 
@@ -255,10 +328,14 @@ impl SiteTimeTracker {
 pub struct SiteClock(Arc<Mutex<SiteTimeTracker>>);
 
 impl SiteClock {
-    /// Returns the site time, given this node's wall clock. Returns `own_clock` until other nodes have responded.
+    /// Returns the site time, given this node's wall clock. Returns `own_clock` until other nodes
+    /// have responded.
     #[must_use]
     pub fn now(&self, own_clock: Timestamp) -> Timestamp {
-        self.0.lock().time(boot_clock(), own_clock).unwrap_or(own_clock)
+        self.0
+            .lock()
+            .time(boot_clock(), own_clock)
+            .unwrap_or(own_clock)
     }
 
     /// Returns the disagreement between the majority's clocks and the site time, if there is one.
@@ -272,16 +349,20 @@ impl SiteClock {
         self.0.lock().jump_to_accept(boot_clock())
     }
 
-    /// Makes the next comparison follow clocks that are ahead, as after startup. Used at feature levels that have no log entry for time
-    /// corrections.
+    /// Makes the next comparison follow clocks that are ahead, as after startup. Used at feature
+    /// levels that have no log entry for time corrections.
     pub(crate) fn accept_forward(&self) {
         let mut tracker = self.0.lock();
-        if tracker.jump(boot_clock()).is_some_and(|jump| jump.clocks > jump.site) {
+        if tracker
+            .jump(boot_clock())
+            .is_some_and(|jump| jump.clocks > jump.site)
+        {
             (tracker.is_confirmed, tracker.jump_since) = (false, None);
         }
     }
 
-    /// Records that the node starts with existing data. If no peer has the site time, the whole site has restarted.
+    /// Records that the node starts with existing data. If no peer has the site time, the whole
+    /// site has restarted.
     pub(crate) fn on_restart(&self) {
         self.0.lock().is_restart = true;
     }
@@ -298,7 +379,8 @@ impl SiteClock {
         self.0.lock().start_window(boot_clock())
     }
 
-    /// Returns the timestamp for the leader's next entry. It does not exceed the log's time until the clocks of a majority are known.
+    /// Returns the timestamp for the leader's next entry. It does not exceed the log's time until
+    /// the clocks of a majority are known.
     pub(crate) fn stamp(&self, own_clock: Timestamp) -> SiteTime {
         self.0.lock().stamp(boot_clock(), own_clock)
     }
@@ -307,7 +389,10 @@ impl SiteClock {
     pub(crate) fn confirmed_time(&self) -> Option<SiteTime> {
         let tracker = self.0.lock();
         let site = tracker.site.filter(|_| tracker.is_confirmed)?;
-        Some(SiteTime { corrections: tracker.log.corrections, time: site.at(boot_clock()) })
+        Some(SiteTime {
+            corrections: tracker.log.corrections,
+            time: site.at(boot_clock()),
+        })
     }
 
     /// Whether the other clocks are still unknown.
@@ -326,7 +411,8 @@ impl SiteClock {
         self.0.lock().on_applied(boot_clock(), log);
     }
 
-    /// Records the time of a snapshot. The distance to the previous entry is not a skip: the entries in between are missing.
+    /// Records the time of a snapshot. The distance to the previous entry is not a skip: the
+    /// entries in between are missing.
     pub(crate) fn on_snapshot(&self, log: SiteTime) {
         let mut tracker = self.0.lock();
         (tracker.log.time, tracker.recent_skip) = (Timestamp(0), None);
@@ -334,9 +420,14 @@ impl SiteClock {
     }
 }
 
-/// Reads the boot clock. It includes the time during which the host is suspended, so resuming is not a jump.
+/// Reads the boot clock. It includes the time during which the host is suspended, so resuming is
+/// not a jump.
 fn boot_clock() -> Moment {
-    Moment(0).saturating_add(clock_gettime(ClockId::Boottime).try_into().unwrap_or_default())
+    Moment(0).saturating_add(
+        clock_gettime(ClockId::Boottime)
+            .try_into()
+            .unwrap_or_default(),
+    )
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Starts consensus from the data directory: opens the log and the snapshot, builds the state machine, the network and the Raft core, and
-//! spawns the tasks that monitor them.
+//! Starts consensus from the data directory: opens the log and the snapshot, builds the state
+//! machine, the network and the Raft core, and spawns the tasks that monitor them.
 
 use crate::cluster::{RunningMember, Shared};
 use crate::compare;
@@ -33,41 +33,59 @@ use openraft_rt_tokio::TokioRuntime;
 use std::io;
 use std::sync::Arc;
 
-/// From this data directory format on, log entries are stored in the journal. Below it they stay in sled, because the node may be
-/// downgraded to version 0.1, which reads only sled.
+/// From this data directory format on, log entries are stored in the journal. Below it they stay in
+/// sled, because the node may be downgraded to version 0.1, which reads only sled.
 const JOURNAL_LEVEL: FeatureLevel = FeatureLevel::Two;
 
-/// Starts consensus with the given identity. Must be called only once. The identity is persisted after the log has been created, so an
-/// identity without a log means that the log was lost.
+/// Starts consensus with the given identity. Must be called only once. The identity is persisted
+/// after the log has been created, so an identity without a log means that the log was lost.
 ///
-/// The future is boxed so that consensus is compiled in this crate. The body of an `async fn` is compiled in each crate that awaits it.
-pub(crate) fn start(shared: &Arc<Shared>, identity: Identity) -> BoxFuture<'_, Result<(), OpenError>> {
+/// The future is boxed so that consensus is compiled in this crate. The body of an `async fn` is
+/// compiled in each crate that awaits it.
+pub(crate) fn start(
+    shared: &Arc<Shared>,
+    identity: Identity,
+) -> BoxFuture<'_, Result<(), OpenError>> {
     start_unboxed(shared, identity).boxed()
 }
 
 async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), OpenError> {
     let shared_for_task = shared.clone();
-    let handle = crate::cluster::Cluster { shared: shared.clone() }.runtime();
+    let handle = crate::cluster::Cluster {
+        shared: shared.clone(),
+    }
+    .runtime();
     // Run on the consensus runtime, so that the tasks that the Raft core spawns stay on it.
-    let member = handle.spawn(async move { open(&shared_for_task, identity).await }).await;
+    let member = handle
+        .spawn(async move { open(&shared_for_task, identity).await })
+        .await;
     let member = member.map_err(|e| OpenError::NotStarted(e.to_string()))??;
     let (raft, snapshots) = (member.raft.clone(), member.snapshots.clone());
     if shared.member.set(member).is_err() {
         return Err(OpenError::NotStarted("consensus was started twice".into()));
     }
-    // This cannot fail, because `core` is set together with `member`, either under `setup_lock` or before the handle is shared.
+    // This cannot fail, because `core` is set together with `member`, either under `setup_lock` or
+    // before the handle is shared.
     let _ = shared.core.set((identity, raft.clone()));
     handle.spawn(watch_status(Arc::downgrade(shared), raft.clone()));
-    let enable_elections = lone_voter::enable_elections(Arc::downgrade(shared), raft.clone(), identity.node_id);
+    let enable_elections =
+        lone_voter::enable_elections(Arc::downgrade(shared), raft.clone(), identity.node_id);
     let (replica, me) = (shared.replica.clone(), identity.node_id);
     let is_unsuitable = move || {
         replica.read(|machine| {
-            let is_witness_or_slow =
-                machine.nodes().get(&me).is_some_and(|node| node.reach.is_empty() || machine.has_slow_disk(&node.name));
+            let is_witness_or_slow = machine
+                .nodes()
+                .get(&me)
+                .is_some_and(|node| node.reach.is_empty() || machine.has_slow_disk(&node.name));
             is_witness_or_slow || machine.stall_cause(me).is_some()
         })
     };
-    let monitor_leader = shared.leader_monitor.clone().run(raft.clone(), dialer(shared, identity), shared.options.timing, is_unsuitable);
+    let monitor_leader = shared.leader_monitor.clone().run(
+        raft.clone(),
+        dialer(shared, identity),
+        shared.options.timing,
+        is_unsuitable,
+    );
     handle.spawn(async move {
         if enable_elections.await {
             monitor_leader.await;
@@ -93,7 +111,8 @@ impl OpenedStore {
     /// Returns how many durable entries are missing at the end of the log.
     pub(crate) async fn lost_entries(&mut self) -> io::Result<u64> {
         let in_snapshot = self.loaded.as_ref().and_then(|(meta, _)| meta.last_log_id);
-        let ends = [self.log.get_log_state().await?.last_log_id, in_snapshot].map(|last| last.map_or(0, |id| id.index + 1));
+        let ends = [self.log.get_log_state().await?.last_log_id, in_snapshot]
+            .map(|last| last.map_or(0, |id| id.index + 1));
         Ok(self.marked_end.saturating_sub(ends[0].max(ends[1])))
     }
 
@@ -101,7 +120,9 @@ impl OpenedStore {
     async fn node_count(&mut self) -> io::Result<usize> {
         let meta = self.loaded.as_ref().map(|(meta, _)| meta);
         let mut count = meta.map_or(0, |meta| meta.last_membership.membership().nodes().count());
-        let from = meta.and_then(|meta| meta.last_log_id).map_or(0, |id| id.index + 1);
+        let from = meta
+            .and_then(|meta| meta.last_log_id)
+            .map_or(0, |id| id.index + 1);
         let mut entries = std::pin::pin!(self.log.entries_stream(from..).await);
         while let Some(entry) = entries.try_next().await? {
             if let Payload::Membership(membership) = &entry.payload {
@@ -111,8 +132,8 @@ impl OpenedStore {
         Ok(count)
     }
 
-    /// Refuses a log that has lost its end if no other node has a copy. In a larger site, the other nodes send the entries again, or stop
-    /// this node (see [`crate::rollback_check`]).
+    /// Refuses a log that has lost its end if no other node has a copy. In a larger site, the other
+    /// nodes send the entries again, or stop this node (see [`crate::rollback_check`]).
     async fn check_end(&mut self, dir: &DataDir) -> Result<(), OpenError> {
         let io_error = |error: io::Error| OpenError::io(dir.path(), &error);
         let lost = self.lost_entries().await.map_err(io_error)?;
@@ -120,7 +141,10 @@ impl OpenedStore {
             return Ok(());
         }
         if self.node_count().await.map_err(io_error)? <= 1 {
-            return Err(OpenError::LogTruncated { path: dir.path().into(), lost });
+            return Err(OpenError::LogTruncated {
+                path: dir.path().into(),
+                lost,
+            });
         }
         tracing::warn!(code = %ErrorCode::LogTruncated, lost, "entries are missing at the end of this node's log; check its disk");
         Ok(())
@@ -144,11 +168,23 @@ impl StoreWriters {
 
 async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<RunningMember, OpenError> {
     let shared_for_task = shared.clone();
-    let opened =
-        tokio::task::spawn_blocking(move || open_store(&shared_for_task.dir, &shared_for_task.faults, &shared_for_task.metrics)).await;
+    let opened = tokio::task::spawn_blocking(move || {
+        open_store(
+            &shared_for_task.dir,
+            &shared_for_task.faults,
+            &shared_for_task.metrics,
+        )
+    })
+    .await;
     let mut opened = opened.map_err(|e| OpenError::NotStarted(e.to_string()))??;
     opened.check_end(&shared.dir).await?;
-    let OpenedStore { log, snapshots, loaded, writers, .. } = opened;
+    let OpenedStore {
+        log,
+        snapshots,
+        loaded,
+        writers,
+        ..
+    } = opened;
     if shared.dir.identity() == Some(identity) {
         shared.clock.on_restart();
     } else {
@@ -157,14 +193,37 @@ async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<RunningMember,
     let options = &shared.options;
     let machine = StateMachine::new(shared.replica.clone(), snapshots.clone(), loaded);
     // The checksum was valid, so a snapshot that cannot be decoded was written by a newer version.
-    let newer_version_error = |e| OpenError::Newer { path: shared.dir.path().into(), detail: format!("the snapshot: {e}") };
+    let newer_version_error = |e| OpenError::Newer {
+        path: shared.dir.path().into(),
+        detail: format!("the snapshot: {e}"),
+    };
     let machine = machine.map_err(newer_version_error)?;
-    let config = config(options.timing, options.snapshot_every, options.snapshot_keep)?;
+    let config = config(
+        options.timing,
+        options.snapshot_every,
+        options.snapshot_keep,
+    )?;
     // Elections stay disabled until `lone_voter` enables them.
-    let config = Arc::new(openraft::Config { enable_elect: false, ..(*config).clone() });
-    let raft = Raft::new(identity.node_id, config, dialer(shared, identity), log, machine).await;
+    let config = Arc::new(openraft::Config {
+        enable_elect: false,
+        ..(*config).clone()
+    });
+    let raft = Raft::new(
+        identity.node_id,
+        config,
+        dialer(shared, identity),
+        log,
+        machine,
+    )
+    .await;
     let raft = raft.map_err(|e| OpenError::NotStarted(e.to_string()))?;
-    Ok(RunningMember { identity, proposer: Proposer::start(raft.clone(), shared), raft, snapshots, writers })
+    Ok(RunningMember {
+        identity,
+        proposer: Proposer::start(raft.clone(), shared),
+        raft,
+        snapshots,
+        writers,
+    })
 }
 
 fn dialer(shared: &Shared, me: Identity) -> Dialer {
@@ -177,9 +236,13 @@ fn dialer(shared: &Shared, me: Identity) -> Dialer {
     }
 }
 
-/// Opens the log and the snapshot. If either is corrupt, all of the node's data is moved aside, because a partial data directory is
-/// unusable.
-pub(crate) fn open_store(dir: &DataDir, faults: &Faults, metrics: &crate::ConsensusMetrics) -> Result<OpenedStore, OpenError> {
+/// Opens the log and the snapshot. If either is corrupt, all of the node's data is moved aside,
+/// because a partial data directory is unusable.
+pub(crate) fn open_store(
+    dir: &DataDir,
+    faults: &Faults,
+    metrics: &crate::ConsensusMetrics,
+) -> Result<OpenedStore, OpenError> {
     let io_error = |error: io::Error| store_error(dir, &error);
     let sled = SledDisk::open(&dir.path().join("log")).map_err(io_error)?;
     check_log_instance(dir, &sled)?;
@@ -189,7 +252,8 @@ pub(crate) fn open_store(dir: &DataDir, faults: &Faults, metrics: &crate::Consen
         Arc::new(JournaledDisk::open(sled, &dir.path().join("entries")).map_err(io_error)?)
     };
     let faults_for_callback = faults.clone();
-    let on_error = move |error: &io::Error| faults_for_callback.report_io("the log cannot be written", error);
+    let on_error =
+        move |error: &io::Error| faults_for_callback.report_io("the log cannot be written", error);
     let folder = Directory::open(dir.path().into()).map_err(io_error)?;
     let marked = EndMarkedDisk::open(disk.clone(), &folder, dir.instance()).map_err(io_error)?;
     let marked_end = marked.end();
@@ -198,15 +262,32 @@ pub(crate) fn open_store(dir: &DataDir, faults: &Faults, metrics: &crate::Consen
     let shared_writer: Arc<dyn Writer> = writer.clone();
     let (log, snapshot) = LogStore::open(disk, shared_writer.clone()).map_err(io_error)?;
     let faults_for_callback = faults.clone();
-    let on_error = move |error: &io::Error| faults_for_callback.report_io("a snapshot cannot be written", error);
-    let files = Arc::new(SnapshotDir::open(&dir.path().join("snapshot"), on_error).map_err(io_error)?);
-    let (snapshots, loaded) = Snapshots::open(files.clone(), shared_writer, snapshot).map_err(io_error)?;
-    Ok(OpenedStore { log, snapshots, loaded, writers: StoreWriters { log: writer, snapshots: files }, marked_end })
+    let on_error = move |error: &io::Error| {
+        faults_for_callback.report_io("a snapshot cannot be written", error)
+    };
+    let files =
+        Arc::new(SnapshotDir::open(&dir.path().join("snapshot"), on_error).map_err(io_error)?);
+    let (snapshots, loaded) =
+        Snapshots::open(files.clone(), shared_writer, snapshot).map_err(io_error)?;
+    Ok(OpenedStore {
+        log,
+        snapshots,
+        loaded,
+        writers: StoreWriters {
+            log: writer,
+            snapshots: files,
+        },
+        marked_end,
+    })
 }
 
-/// Converts a store error to an [`OpenError`]. If the error indicates corruption, also moves the node's data aside.
+/// Converts a store error to an [`OpenError`]. If the error indicates corruption, also moves the
+/// node's data aside.
 fn store_error(dir: &DataDir, error: &io::Error) -> OpenError {
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<Corruption>()) {
+    match error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<Corruption>())
+    {
         Some(corruption) => dir.handle_unreadable(corruption),
         None if error.kind() == io::ErrorKind::InvalidData => dir.set_aside(&error.to_string()),
         None => OpenError::io(dir.path(), error),
@@ -215,15 +296,22 @@ fn store_error(dir: &DataDir, error: &io::Error) -> OpenError {
 
 /// Checks that the log is the one that was created with this data directory.
 ///
-/// sled treats unreadable data at the end of its file as a torn write, and discards it. A file that is corrupt from its start therefore
-/// opens as an empty log. A node that continued with it under its old id would violate the votes that it had granted.
+/// sled treats unreadable data at the end of its file as a torn write, and discards it. A file that
+/// is corrupt from its start therefore opens as an empty log. A node that continued with it under
+/// its old id would violate the votes that it had granted.
 fn check_log_instance(dir: &DataDir, disk: &dyn Disk) -> Result<(), OpenError> {
-    let stored_instance = disk.mark(INSTANCE).map_err(|error| store_error(dir, &error))?;
+    let stored_instance = disk
+        .mark(INSTANCE)
+        .map_err(|error| store_error(dir, &error))?;
     match stored_instance {
         Some(instance) if *instance == dir.instance() => Ok(()),
         Some(_) => Err(dir.set_aside("the log belongs to another data directory")),
-        None if dir.identity().is_some() => Err(dir.set_aside("the log is empty, but the node belongs to a site")),
-        None => disk.commit(vec![DiskOp::Mark(INSTANCE, dir.instance().to_vec())]).map_err(|error| OpenError::io(dir.path(), &error)),
+        None if dir.identity().is_some() => {
+            Err(dir.set_aside("the log is empty, but the node belongs to a site"))
+        }
+        None => disk
+            .commit(vec![DiskOp::Mark(INSTANCE, dir.instance().to_vec())])
+            .map_err(|error| OpenError::io(dir.path(), &error)),
     }
 }
 
@@ -234,12 +322,19 @@ async fn watch_status(shared: std::sync::Weak<Shared>, raft: Raft) {
     loop {
         drop(changes.borrow_and_update());
         let state = raft.metrics().borrow_watched().running_state.clone();
-        let Some(shared) = shared.upgrade() else { return };
+        let Some(shared) = shared.upgrade() else {
+            return;
+        };
         match &state {
             // A Raft core that panics exits without publishing an error.
-            Ok(()) if ended => shared.faults.report(ErrorCode::Internal, "consensus has panicked"),
+            Ok(()) if ended => shared
+                .faults
+                .report(ErrorCode::Internal, "consensus has panicked"),
             Ok(()) | Err(Fatal::Stopped) => {}
-            Err(fatal) => shared.faults.report(ErrorCode::Internal, format!("consensus has stopped: {fatal}")),
+            Err(fatal) => shared.faults.report(
+                ErrorCode::Internal,
+                format!("consensus has stopped: {fatal}"),
+            ),
         }
         shared.publish_status();
         drop(shared);

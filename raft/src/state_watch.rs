@@ -1,8 +1,8 @@
 //! Wakes a reconciliation loop when the replicated state has changed, at a limited rate.
 //!
-//! After a quiet period the loop wakes immediately. While entries stream in, it wakes every few milliseconds. A node has about six such
-//! loops, and a busy site applies thousands of entries a second. Waking them for each entry would use more CPU on a small host than
-//! consensus does.
+//! After a quiet period the loop wakes immediately. While entries stream in, it wakes every few
+//! milliseconds. A node has about six such loops, and a busy site applies thousands of entries a
+//! second. Waking them for each entry would use more CPU on a small host than consensus does.
 
 use labkeeper_model::LogIndex;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use tokio::sync::watch;
 use tokio::sync::watch::error::RecvError;
 use tokio::time::{Instant, sleep_until};
 
-/// Minimum interval between wake-ups. The shortest lease interval is 200 ms, and users react more slowly still.
+/// Minimum interval between wake-ups. The shortest lease interval is 200 ms, and users react more
+/// slowly still.
 const WAKE_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
 /// One loop's subscription to state changes.
@@ -21,11 +22,14 @@ pub struct StateWatch {
 
 impl StateWatch {
     pub(crate) fn new(applied: watch::Receiver<LogIndex>) -> Self {
-        Self { applied, not_before: Instant::now() }
+        Self {
+            applied,
+            not_before: Instant::now(),
+        }
     }
 
-    /// Waits for a change that the caller's last read cannot have seen. This is not cancel-safe: after a cancelled wait, the caller must
-    /// read the state before it waits again.
+    /// Waits for a change that the caller's last read cannot have seen. This is not cancel-safe:
+    /// after a cancelled wait, the caller must read the state before it waits again.
     ///
     /// # Errors
     /// Fails if the node has shut down.
@@ -62,6 +66,9 @@ mod tests {
         writing.join().expect("no panic");
         let wakeups_max = started.elapsed().as_millis() / WAKE_INTERVAL_MIN.as_millis() + 2;
         assert_eq!(seen, 1_000);
-        assert!(wakeups <= wakeups_max, "{wakeups} wake-ups, expected at most {wakeups_max}");
+        assert!(
+            wakeups <= wakeups_max,
+            "{wakeups} wake-ups, expected at most {wakeups_max}"
+        );
     }
 }

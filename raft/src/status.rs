@@ -40,7 +40,8 @@ impl Role {
 pub struct RaftStatus {
     /// `None` if the node does not belong to a site.
     pub node_id: Option<NodeId>,
-    /// The role according to the node itself. For a leader, [`RaftStatus::quorum_acked_ago`] shows how recently a quorum confirmed it.
+    /// The role according to the node itself. For a leader, [`RaftStatus::quorum_acked_ago`] shows
+    /// how recently a quorum confirmed it.
     pub role: Role,
     /// The election term.
     pub term: u64,
@@ -63,17 +64,33 @@ pub struct RaftStatus {
 }
 
 impl RaftStatus {
-    /// Replaces this status, and returns whether more than the progress of the log has changed. On a follower, openraft signals every
-    /// message from the leader as a change.
+    /// Replaces this status, and returns whether more than the progress of the log has changed. On
+    /// a follower, openraft signals every message from the leader as a change.
     pub(crate) fn update(&mut self, next: Self) -> bool {
-        let Self { last_log, applied, snapshot, quorum_acked_ago, .. } = next;
-        let previous = Self { last_log, applied, snapshot, quorum_acked_ago, ..std::mem::replace(self, next) };
+        let Self {
+            last_log,
+            applied,
+            snapshot,
+            quorum_acked_ago,
+            ..
+        } = next;
+        let previous = Self {
+            last_log,
+            applied,
+            snapshot,
+            quorum_acked_ago,
+            ..std::mem::replace(self, next)
+        };
         previous != *self
     }
 
-    /// Builds the status from openraft's metrics, which it publishes in two consecutive messages. Role, leader and membership are taken
-    /// from `server`, because only that message signals when they change.
-    pub(crate) fn from_metrics<Rt: AsyncRuntime>(server: &ServerMetrics<Rt>, metrics: &Metrics<Rt>) -> Self {
+    /// Builds the status from openraft's metrics, which it publishes in two consecutive messages.
+    /// Role, leader and membership are taken from `server`, because only that message signals when
+    /// they change.
+    pub(crate) fn from_metrics<Rt: AsyncRuntime>(
+        server: &ServerMetrics<Rt>,
+        metrics: &Metrics<Rt>,
+    ) -> Self {
         let membership = server.membership_config.membership();
         // `voter_ids` builds a set, and the status is read several times for each log entry.
         let voters: Vec<NodeId> = match membership.get_joint_config().as_slice() {
@@ -114,8 +131,15 @@ mod tests {
     #[test]
     fn progress_of_the_log_is_not_a_status_change() {
         let mut status = RaftStatus::default();
-        assert!(!status.update(RaftStatus { last_log: 8, applied: 7, ..RaftStatus::default() }));
+        assert!(!status.update(RaftStatus {
+            last_log: 8,
+            applied: 7,
+            ..RaftStatus::default()
+        }));
         assert_eq!(status.applied, 7);
-        assert!(status.update(RaftStatus { leader: Some(NodeId(1)), ..RaftStatus::default() }));
+        assert!(status.update(RaftStatus {
+            leader: Some(NodeId(1)),
+            ..RaftStatus::default()
+        }));
     }
 }

@@ -1,5 +1,6 @@
-//! Defines this crate's Raft types, and aliases for the openraft types that are instantiated with them. They are generic over the async
-//! runtime, so that the log store and the state machine run unchanged in the simulation.
+//! Defines this crate's Raft types, and aliases for the openraft types that are instantiated with
+//! them. They are generic over the async runtime, so that the log store and the state machine run
+//! unchanged in the simulation.
 //!
 //! Disk and wire encodings are in `codec`.
 
@@ -43,8 +44,8 @@ impl<Rt: AsyncRuntime> RaftTypeConfig for Types<Rt> {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// Identifies a leader by term and node. Two nodes may lead in the same term, one after the other, so neither part alone identifies the
-/// author of an entry.
+/// Identifies a leader by term and node. Two nodes may lead in the same term, one after the other,
+/// so neither part alone identifies the author of an entry.
 pub type LeaderId = leader_id_adv::LeaderId<u64, NodeId>;
 /// A vote that was granted or requested.
 pub type Vote = openraft::Vote<LeaderId>;
@@ -80,8 +81,8 @@ pub(crate) type RpcError = openraft::errors::RPCError<TypeConfig>;
 /// The receiving half of a oneshot channel.
 pub(crate) type Receiver<Rt, T> = alias::OneshotReceiverOf<Types<Rt>, T>;
 
-/// The commands that the leader put into one entry, encoded as a `v1::Batch`. Each command is encoded only once, by the node that proposed
-/// it.
+/// The commands that the leader put into one entry, encoded as a `v1::Batch`. Each command is
+/// encoded only once, by the node that proposed it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct EncodedBatch(pub Bytes);
 
@@ -97,14 +98,17 @@ impl fmt::Debug for EncodedBatch {
     }
 }
 
-/// The state machine's reply to each command of an entry, in order. Empty for entries without commands.
+/// The state machine's reply to each command of an entry, in order. Empty for entries without
+/// commands.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Replies(pub Vec<Result<Reply, Rejection>>);
 
-/// A member's address in the Raft membership. If the state machine has a record of the node, the address there is newer.
+/// A member's address in the Raft membership. If the state machine has a record of the node, the
+/// address there is newer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// gRPC address, `host:port`. It is shared, because a follower's Raft core clones the leader's address for each message.
+    /// gRPC address, `host:port`. It is shared, because a follower's Raft core clones the leader's
+    /// address for each message.
     pub grpc: Arc<str>,
 }
 
@@ -113,27 +117,32 @@ pub struct Member {
 pub struct ProposalOutcome {
     /// The state machine's reply.
     pub reply: Result<Reply, Rejection>,
-    /// The index of the entry that carried the command. A node that has applied this entry sees the outcome.
+    /// The index of the entry that carried the command. A node that has applied this entry sees the
+    /// outcome.
     pub log_index: LogIndex,
 }
 
 /// How a linearizable read confirms that the leader is still current.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadKind {
-    /// The leader confirms its leadership with a quorum. This costs one round trip, and makes no assumption about clocks.
+    /// The leader confirms its leadership with a quorum. This costs one round trip, and makes no
+    /// assumption about clocks.
     #[default]
     ReadIndex,
-    /// The caller would accept the leader's lease as confirmation. The read is still served like [`ReadKind::ReadIndex`]; see
-    /// [`crate::options::READ_POLICY`].
+    /// The caller would accept the leader's lease as confirmation. The read is still served like
+    /// [`ReadKind::ReadIndex`]; see [`crate::options::READ_POLICY`].
     Lease,
 }
 
 /// Returns the time since a quorum last acknowledged the leader.
 pub(crate) fn time_since_quorum_ack<Rt: AsyncRuntime>(metrics: &Metrics<Rt>) -> Option<Duration> {
-    metrics.last_quorum_acked.map(|at| Rt::Instant::now().saturating_duration_since(at.into_inner()))
+    metrics
+        .last_quorum_acked
+        .map(|at| Rt::Instant::now().saturating_duration_since(at.into_inner()))
 }
 
-// These are written by hand, because `derive` would require the runtime type to implement the traits too.
+// These are written by hand, because `derive` would require the runtime type to implement the
+// traits too.
 impl<Rt> Clone for Types<Rt> {
     fn clone(&self) -> Self {
         *self

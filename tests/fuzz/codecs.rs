@@ -16,8 +16,13 @@ fn secop(line: &[u8]) -> Option<()> {
     let pair: serde_json::Value = serde_json::from_str(&message.data).ok()?;
     let info = datainfo::DataInfo(&pair[0]).at(&message.specifier)?;
     let _ = (info.value_type(), info.range());
-    let sent = message::ascii_json(&info.encode(info.decode(pair[1].pointer(&message.specifier)?)?));
-    assert!(sent.is_ascii() && !sent.contains('\n') && serde_json::from_str::<serde_json::Value>(&sent).is_ok());
+    let sent =
+        message::ascii_json(&info.encode(info.decode(pair[1].pointer(&message.specifier)?)?));
+    assert!(
+        sent.is_ascii()
+            && !sent.contains('\n')
+            && serde_json::from_str::<serde_json::Value>(&sent).is_ok()
+    );
     Some(())
 }
 

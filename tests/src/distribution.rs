@@ -28,16 +28,20 @@ impl Distribution {
         self.durations.is_empty()
     }
 
-    /// Returns the quantile for `fraction` (0 to 1) by the nearest-rank method, so the result is a measured value.
+    /// Returns the quantile for `fraction` (0 to 1) by the nearest-rank method, so the result is a
+    /// measured value.
     #[must_use]
     pub fn quantile(&self, fraction: f64) -> Duration {
         // The count is small, so these casts lose no precision.
         let rank = (self.durations.len() as f64 * fraction).ceil() as usize;
-        self.durations.get(rank.clamp(1, self.durations.len().max(1)) - 1).copied().unwrap_or_default()
+        self.durations
+            .get(rank.clamp(1, self.durations.len().max(1)) - 1)
+            .copied()
+            .unwrap_or_default()
     }
 
-    /// Returns Markdown table cells such as `| 12 | 1501 | 1803 | 2011 | 2240 |`: count, minimum, median, p90 and maximum. Times are in
-    /// milliseconds, with two decimals below 10 ms.
+    /// Returns Markdown table cells such as `| 12 | 1501 | 1803 | 2011 | 2240 |`: count, minimum,
+    /// median, p90 and maximum. Times are in milliseconds, with two decimals below 10 ms.
     #[must_use]
     pub fn row(&self) -> String {
         self.row_of(&[0.0, 0.5, 0.9, 1.0])
@@ -47,10 +51,16 @@ impl Distribution {
     #[must_use]
     pub fn row_of(&self, fractions: &[f64]) -> String {
         let ms = |fraction: &f64| match self.quantile(*fraction) {
-            short if short.as_millis() < 10 && !short.is_zero() => format!("{:.2}", short.as_secs_f64() * 1e3),
+            short if short.as_millis() < 10 && !short.is_zero() => {
+                format!("{:.2}", short.as_secs_f64() * 1e3)
+            }
             time => time.as_millis().to_string(),
         };
-        format!("| {} | {} |", self.len(), fractions.iter().map(ms).collect::<Vec<_>>().join(" | "))
+        format!(
+            "| {} | {} |",
+            self.len(),
+            fractions.iter().map(ms).collect::<Vec<_>>().join(" | ")
+        )
     }
 }
 
@@ -60,7 +70,15 @@ pub const ROW_HEADER: &str = "n | min | median | p90 | max |";
 impl fmt::Display for Distribution {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |fraction| self.quantile(fraction).as_millis();
-        write!(f, "n {}, min {}, median {}, p90 {}, max {} ms", self.len(), ms(0.0), ms(0.5), ms(0.9), ms(1.0))
+        write!(
+            f,
+            "n {}, min {}, median {}, p90 {}, max {} ms",
+            self.len(),
+            ms(0.0),
+            ms(0.5),
+            ms(0.9),
+            ms(1.0)
+        )
     }
 }
 
@@ -76,6 +94,9 @@ mod tests {
             durations.add(Duration::from_millis(ms));
         }
         assert_eq!(durations.row(), "| 10 | 10 | 50 | 90 | 100 |");
-        assert_eq!(durations.to_string(), "n 10, min 10, median 50, p90 90, max 100 ms");
+        assert_eq!(
+            durations.to_string(),
+            "n 10, min 10, median 50, p90 90, max 100 ms"
+        );
     }
 }

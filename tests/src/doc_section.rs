@@ -1,4 +1,5 @@
-//! Rewrites one marked section of a Markdown page and leaves the rest unchanged. Tests and benchmarks use this to publish their results.
+//! Rewrites one marked section of a Markdown page and leaves the rest unchanged. Tests and
+//! benchmarks use this to publish their results.
 //!
 //! ```text
 //! <!-- failover: written by `make bench-failover` -->
@@ -14,8 +15,10 @@ use std::path::Path;
 /// # Errors
 /// Fails if the page or the section does not exist.
 pub fn write_section(path: &Path, name: &str, text: &str) -> anyhow::Result<()> {
-    let page = std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
-    let updated = with_section(&page, name, text).with_context(|| format!("{} has no section {name}", path.display()))?;
+    let page =
+        std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
+    let updated = with_section(&page, name, text)
+        .with_context(|| format!("{} has no section {name}", path.display()))?;
     Ok(std::fs::write(path, updated)?)
 }
 
@@ -25,7 +28,12 @@ fn with_section(page: &str, name: &str, text: &str) -> Option<String> {
     let begin = page.find(&open)?;
     let begin = begin + page[begin..].find("-->\n")? + "-->\n".len();
     let end = begin + page[begin..].find(&close)?;
-    Some(format!("{}\n{}\n\n{}", &page[..begin], text.trim(), &page[end..]))
+    Some(format!(
+        "{}\n{}\n\n{}",
+        &page[..begin],
+        text.trim(),
+        &page[end..]
+    ))
 }
 
 #[cfg(test)]
@@ -36,8 +44,14 @@ mod tests {
     fn a_section_is_replaced_and_the_rest_is_kept() {
         let page = "# Page\n\n<!-- x: made by y -->\n\nold\n\n<!-- end of x -->\n\nrest\n";
         let expected = "# Page\n\n<!-- x: made by y -->\n\nnew\n\n<!-- end of x -->\n\nrest\n";
-        assert_eq!(with_section(page, "x", "\nnew\n").as_deref(), Some(expected));
-        assert_eq!(with_section(expected, "x", "new").as_deref(), Some(expected));
+        assert_eq!(
+            with_section(page, "x", "\nnew\n").as_deref(),
+            Some(expected)
+        );
+        assert_eq!(
+            with_section(expected, "x", "new").as_deref(),
+            Some(expected)
+        );
         assert_eq!(with_section(page, "z", "new"), None);
     }
 }

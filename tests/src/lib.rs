@@ -1,5 +1,6 @@
-//! The harness for system tests. Tests see only what a user sees: the `labkeeper` binary, its gRPC and HTTP APIs, and the simulated
-//! devices' own log of writes. Nothing here accesses a node's internals.
+//! The harness for system tests. Tests see only what a user sees: the `labkeeper` binary, its gRPC
+//! and HTTP APIs, and the simulated devices' own log of writes. Nothing here accesses a node's
+//! internals.
 //!
 //! ```text
 //! Cluster ---- starts ---->  Plant       labkeeper sim: every device, and a log of every write
@@ -10,7 +11,8 @@
 //! Oracle                     checks that acknowledged commands are never lost or changed
 //! ```
 //!
-//! [`repo`] is separate: it reads the repository's own files, for the tests that enforce the repository's rules.
+//! [`repo`] is separate: it reads the repository's own files, for the tests that enforce the
+//! repository's rules.
 
 pub mod chaos;
 pub mod distribution;

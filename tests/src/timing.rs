@@ -1,5 +1,6 @@
-//! Upper bounds on wall time. A busy host can exceed any of them, so only the benchmark `make timing` checks them. It runs one test at a
-//! time with `LABKEEPER_TIMED=1`. The tests of other crates include this file by its path.
+//! Upper bounds on wall time. A busy host can exceed any of them, so only the benchmark
+//! `make timing` checks them. It runs one test at a time with `LABKEEPER_TIMED=1`. The tests of
+//! other crates include this file by its path.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -16,5 +17,8 @@ pub fn is_checked() -> bool {
 /// Panics if the check fails.
 #[track_caller]
 pub fn assert_below(took: Duration, bound: Duration, operation: impl Display) {
-    assert!(took < bound || !is_checked(), "{operation} took {took:?}, and the bound is {bound:?}");
+    assert!(
+        took < bound || !is_checked(),
+        "{operation} took {took:?}, and the bound is {bound:?}"
+    );
 }

@@ -4,8 +4,9 @@
 //!   ui/src --npm run build--> ui/dist --build.rs--> ASSETS --node's HTTP server--> browser
 //! ```
 //!
-//! A node must be able to serve its web UI when the rest of the lab's network is down, so the binary contains the UI. This crate holds only
-//! the files and their HTTP response headers, and does not depend on the UI's behaviour.
+//! A node must be able to serve its web UI when the rest of the lab's network is down, so the
+//! binary contains the UI. This crate holds only the files and their HTTP response headers, and
+//! does not depend on the UI's behaviour.
 
 #[cfg(test)]
 mod pack;
@@ -18,9 +19,11 @@ pub struct Asset {
     pub bytes: &'static [u8],
     /// The value of the `Content-Type` header.
     pub content_type: &'static str,
-    /// The value of the `ETag` header, including its quotes. It changes exactly when the content changes.
+    /// The value of the `ETag` header, including its quotes. It changes exactly when the content
+    /// changes.
     pub etag: &'static str,
-    /// Whether a browser may cache the file forever, because its name contains a hash of the content.
+    /// Whether a browser may cache the file forever, because its name contains a hash of the
+    /// content.
     pub immutable: bool,
 }
 
@@ -55,7 +58,10 @@ mod tests {
     fn every_asset_is_found_under_its_own_path() {
         for each in ASSETS {
             assert_eq!(asset(each.path), Some(each));
-            assert_eq!(each.etag, format!("\"{:016x}\"", pack::fingerprint(each.bytes)));
+            assert_eq!(
+                each.etag,
+                format!("\"{:016x}\"", pack::fingerprint(each.bytes))
+            );
         }
         assert_eq!(asset("assets/none.js"), None);
         assert_eq!(asset(""), None);
@@ -65,11 +71,17 @@ mod tests {
     fn index_refers_only_to_embedded_files() {
         let html = std::str::from_utf8(index().bytes).unwrap();
         // The references are relative, so that they also work below a proxy's path prefix.
-        let references =
-            html.split('"').filter_map(|text| text.strip_prefix("./")).filter(|text| text.starts_with("assets/")).collect::<Vec<_>>();
+        let references = html
+            .split('"')
+            .filter_map(|text| text.strip_prefix("./"))
+            .filter(|text| text.starts_with("assets/"))
+            .collect::<Vec<_>>();
         assert_eq!(UI_PRESENT, !references.is_empty());
         for path in references {
-            assert!(asset(path).is_some_and(|asset| asset.immutable), "{path} is missing");
+            assert!(
+                asset(path).is_some_and(|asset| asset.immutable),
+                "{path} is missing"
+            );
         }
     }
 
@@ -83,15 +95,27 @@ mod tests {
         let table = pack::table(true, &files).unwrap();
         fs::remove_dir_all(&root).unwrap();
 
-        assert_eq!(files.iter().map(|(path, _)| path.as_str()).collect::<Vec<_>>(), ["assets/a-1.js", "index.html"]);
+        assert_eq!(
+            files
+                .iter()
+                .map(|(path, _)| path.as_str())
+                .collect::<Vec<_>>(),
+            ["assets/a-1.js", "index.html"]
+        );
         assert!(table.contains("pub const UI_PRESENT: bool = true;"));
         assert!(table.contains("content_type: \"text/javascript; charset=utf-8\""));
-        assert!(table.contains("etag: \"\\\"af63ac4c86019afc\\\"\", immutable: true"), "{table}");
+        assert!(
+            table.contains("etag: \"\\\"af63ac4c86019afc\\\"\", immutable: true"),
+            "{table}"
+        );
     }
 
     #[test]
     fn unknown_file_types_are_octet_streams() {
-        assert_eq!(pack::content_type("assets/thing.wasm"), "application/octet-stream");
+        assert_eq!(
+            pack::content_type("assets/thing.wasm"),
+            "application/octet-stream"
+        );
         assert_eq!(pack::content_type("LICENSE"), "application/octet-stream");
         assert!(!pack::is_immutable("favicon.svg"));
     }

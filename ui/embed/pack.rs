@@ -1,6 +1,8 @@
-//! Helpers for the build script: they list files, determine their types, and generate the Rust table of assets.
+//! Helpers for the build script: they list files, determine their types, and generate the Rust
+//! table of assets.
 //!
-//! This is a separate module so that the crate's tests can use it. It does not depend on npm, HTTP or the web UI's behaviour.
+//! This is a separate module so that the crate's tests can use it. It does not depend on npm, HTTP
+//! or the web UI's behaviour.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -61,14 +63,18 @@ pub(crate) fn content_type(path: &str) -> &'static str {
     }
 }
 
-/// Returns whether the file's content can never change. The bundler puts a content hash into the name of every file in `assets/`.
+/// Returns whether the file's content can never change. The bundler puts a content hash into the
+/// name of every file in `assets/`.
 pub(crate) fn is_immutable(path: &str) -> bool {
     path.starts_with("assets/")
 }
 
-/// Returns the 64-bit FNV-1a hash. It distinguishes the files of different builds and is not a cryptographic hash.
+/// Returns the 64-bit FNV-1a hash. It distinguishes the files of different builds and is not a
+/// cryptographic hash.
 pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
     const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
-    bytes.iter().fold(OFFSET, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(PRIME))
+    bytes.iter().fold(OFFSET, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(PRIME)
+    })
 }

@@ -1,4 +1,5 @@
-//! Measures the cost of authentication. The same load runs alternately on a site without TLS and authentication, and on a site with both.
+//! Measures the cost of authentication. The same load runs alternately on a site without TLS and
+//! authentication, and on a site with both.
 
 mod state_machine;
 
@@ -19,7 +20,8 @@ use std::time::{Duration, Instant};
 
 /// The duration of each load run.
 const LOAD_DURATION: Duration = Duration::from_millis(1_500);
-/// New connections per round. CPU time is counted in ticks of 10 ms, which gives a resolution of 0.02 ms per connection.
+/// New connections per round. CPU time is counted in ticks of 10 ms, which gives a resolution of
+/// 0.02 ms per connection.
 const CONNECTIONS: u32 = 500;
 
 /// Arguments of the authentication benchmark.
@@ -51,7 +53,9 @@ type Pair = [Vec<f64>; 2];
 /// Fails if a site does not start or rejects a command.
 #[expect(clippy::print_stdout, reason = "a program that prints a report")]
 pub(crate) async fn run(arguments: &AuthArgs) -> anyhow::Result<()> {
-    let dir = tempfile::Builder::new().prefix("labkeeper-bench-").tempdir_in(arguments.disk.canonicalize()?)?;
+    let dir = tempfile::Builder::new()
+        .prefix("labkeeper-bench-")
+        .tempdir_in(arguments.disk.canonicalize()?)?;
     let dir = dir.path();
     let rounds = arguments.rounds.get();
     let kills = arguments.deaths.get();
@@ -62,31 +66,76 @@ pub(crate) async fn run(arguments: &AuthArgs) -> anyhow::Result<()> {
         host_info::describe(),
         host_info::file_system(dir),
     );
-    report += &row("one setpoint authenticated, authorized twice and applied, us", &state_machine, 1, "+10");
+    report += &row(
+        "one setpoint authenticated, authorized twice and applied, us",
+        &state_machine,
+        1,
+        "+10",
+    );
     report += &row("commit latency, one client, ms", &commit, 2, "+0.2");
-    report += &row("commits per second, 64 clients", &throughput, 0, "ratio 0.9");
-    report += &row("new connection and one call, CPU time at both ends, ms", &connection, 2, "+1");
-    report += &row("leader killed, until a setpoint is committed, ms", &failovers(dir, kills).await?, 0, "+20");
+    report += &row(
+        "commits per second, 64 clients",
+        &throughput,
+        0,
+        "ratio 0.9",
+    );
+    report += &row(
+        "new connection and one call, CPU time at both ends, ms",
+        &connection,
+        2,
+        "+1",
+    );
+    report += &row(
+        "leader killed, until a setpoint is committed, ms",
+        &failovers(dir, kills).await?,
+        0,
+        "+20",
+    );
     if let Some(earlier) = &arguments.earlier {
         let mut starts = Pair::default();
         for _ in 0..rounds {
             starts[0].push(demo_ms(earlier, dir).await?);
             starts[1].push(demo_ms(&program()?, dir).await?);
         }
-        report += &row("`demo` (no authentication) until every value is good: earlier version, this version, ms", &starts, 0, "not slower");
+        report += &row(
+            "`demo` (no authentication) until every value is good: earlier version, this version, ms",
+            &starts,
+            0,
+            "not slower",
+        );
     }
     println!("{report}");
-    arguments.write.as_ref().map_or(Ok(()), |path| doc_section::write_section(path, "closed", &report))
+    arguments.write.as_ref().map_or(Ok(()), |path| {
+        doc_section::write_section(path, "closed", &report)
+    })
 }
 
 #[expect(clippy::print_stderr, reason = "progress")]
 async fn measure_under_load(dir: &Path, rounds: usize) -> anyhow::Result<[Pair; 4]> {
-    let mut sites = [labkeeper::start_in(dir).await?, labkeeper::start(dir, 3, true).await?];
-    let token = sites[1].create_token("bench", &["operator@segment/bench"]).await?.secret;
-    sites[1].nodes.iter_mut().for_each(|node| node.client = node.client.with_token(&token));
-    let config = sites[0].nodes[0].client.site().get_site(v1::GetSiteRequest::default()).await?;
+    let mut sites = [
+        labkeeper::start_in(dir).await?,
+        labkeeper::start(dir, 3, true).await?,
+    ];
+    let token = sites[1]
+        .create_token("bench", &["operator@segment/bench"])
+        .await?
+        .secret;
+    sites[1]
+        .nodes
+        .iter_mut()
+        .for_each(|node| node.client = node.client.with_token(&token));
+    let config = sites[0].nodes[0]
+        .client
+        .site()
+        .get_site(v1::GetSiteRequest::default())
+        .await?;
     let config = config.into_inner().site.unwrap_or_default().try_into()?;
-    let [mut state_machine, mut commit, mut throughput, mut connection] = <[Pair; 4]>::default();
+    let [
+        mut state_machine,
+        mut commit,
+        mut throughput,
+        mut connection,
+    ] = <[Pair; 4]>::default();
     for round in 1..=rounds {
         eprintln!("load, round {round} of {rounds}");
         for (index, site) in sites.iter_mut().enumerate() {
@@ -102,27 +151,39 @@ async fn measure_under_load(dir: &Path, rounds: usize) -> anyhow::Result<[Pair; 
 
 async fn run_load(site: &Cluster, clients: usize) -> anyhow::Result<LoadResult> {
     let connections = labkeeper::connect_to_leader(site, load::connections(clients)).await?;
-    let connections: Vec<_> = connections.into_iter().map(|client| load::Client::Labkeeper(client.commands(), COMMITTED_ONLY)).collect();
+    let connections: Vec<_> = connections
+        .into_iter()
+        .map(|client| load::Client::Labkeeper(client.commands(), COMMITTED_ONLY))
+        .collect();
     let result = load::run(&connections, clients, LOAD_DURATION).await?;
     ensure!(result.failed == 0, "{} commands failed", result.failed);
     Ok(result)
 }
 
-/// Measures the CPU time for a new connection and one call. Each client is new, so no handshake resumes an earlier session.
+/// Measures the CPU time for a new connection and one call. Each client is new, so no handshake
+/// resumes an earlier session.
 async fn connection_ms(site: &mut Cluster) -> anyhow::Result<f64> {
     let node = &mut site.nodes[1];
     let pids = [std::process::id(), node.process()?.id()];
-    let total_cpu_time = || pids.into_iter().map(cpu_time).sum::<anyhow::Result<Duration>>();
+    let total_cpu_time = || {
+        pids.into_iter()
+            .map(cpu_time)
+            .sum::<anyhow::Result<Duration>>()
+    };
     let before = total_cpu_time()?;
     for _ in 0..CONNECTIONS {
-        AccessServiceClient::new(node.client.with_new_connections().channel()).who_am_i(v1::WhoAmIRequest {}).await?;
+        AccessServiceClient::new(node.client.with_new_connections().channel())
+            .who_am_i(v1::WhoAmIRequest {})
+            .await?;
     }
     Ok(ms((total_cpu_time()? - before) / CONNECTIONS))
 }
 
 #[expect(clippy::print_stderr, reason = "progress")]
 async fn failovers(dir: &Path, kills: usize) -> anyhow::Result<Pair> {
-    let setup = || Lab::standard().map(|lab| Setup::new(3, lab.with_failback("1s")).in_dir(dir.to_path_buf()));
+    let setup = || {
+        Lab::standard().map(|lab| Setup::new(3, lab.with_failback("1s")).in_dir(dir.to_path_buf()))
+    };
     let mut sites = [setup()?.start().await?, setup()?.with_auth().start().await?];
     let mut outages = Pair::default();
     for kill in 1..=kills {
@@ -136,18 +197,27 @@ async fn failovers(dir: &Path, kills: usize) -> anyhow::Result<Pair> {
 }
 
 async fn demo_ms(program: &Path, dir: &Path) -> anyhow::Result<f64> {
-    // The demo uses the first port for gRPC, the ports from offset 80 for HTTP, and those from offset 100 for devices.
+    // The demo uses the first port for gRPC, the ports from offset 80 for HTTP, and those from
+    // offset 100 for devices.
     let dir = tempfile::tempdir_in(dir)?;
     let ports = Port::reserve_range(120)?;
     let data = dir.path().join("demo").display().to_string();
     let base = ports[0].address().port().to_string();
     let node = Client::new(ports[0].address(), ports[80].address())?;
     let started = Instant::now();
-    let mut demo = Process::start("demo", program, &["demo", "--dir", &data, "--base-port", &base], &dir.path().join("log"))?;
+    let mut demo = Process::start(
+        "demo",
+        program,
+        &["demo", "--dir", &data, "--base-port", &base],
+        &dir.path().join("log"),
+    )?;
     wait::until("the demo to start", 3 * wait::SOON, || async {
         let readings = node.readings("**").await?;
         ensure!(
-            !readings.is_empty() && readings.iter().all(|reading| client::quality(reading) == v1::Quality::Good),
+            !readings.is_empty()
+                && readings
+                    .iter()
+                    .all(|reading| client::quality(reading) == v1::Quality::Good),
             "some values are not good yet"
         );
         Ok(())
@@ -167,7 +237,10 @@ fn row(label: &str, pair: &Pair, digits: usize, target: &str) -> String {
     let [(without_auth, without_text), (with_auth, with_text)] = pair.clone().map(|mut all| {
         all.sort_by(f64::total_cmp);
         let (min, median, max) = (all[0], all[all.len() / 2], all[all.len() - 1]);
-        (median, format!("{median:.digits$} ({min:.digits$} to {max:.digits$})"))
+        (
+            median,
+            format!("{median:.digits$} ({min:.digits$} to {max:.digits$})"),
+        )
     });
     format!(
         "| {label} | {without_text} | {with_text} | {:+.digits$} | {:.2} | {target} |\n",

@@ -1,4 +1,5 @@
-//! Starts two nodes with a proxy in front of the leader, which delays its responses. The proxy does not limit the bandwidth.
+//! Starts two nodes with a proxy in front of the leader, which delays its responses. The proxy does
+//! not limit the bandwidth.
 
 use labkeeper_tests::{Cluster, Setup};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -8,12 +9,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-/// The delay of the leader's responses. It is ten times the duration of a verified setpoint, and well below the interval of renewals.
+/// The delay of the leader's responses. It is ten times the duration of a verified setpoint, and
+/// well below the interval of renewals.
 pub(super) const DELAY: Duration = Duration::from_millis(50);
-/// The number of reads that the proxy can hold back. It is far more than a connection delivers within [`DELAY`].
+/// The number of reads that the proxy can hold back. It is far more than a connection delivers
+/// within [`DELAY`].
 const DELAYED_READS_MAX: usize = 1_024;
 
-/// Starts a setup of two nodes, and applies its lab. Only the first node votes, so it stays the leader. The proxy runs in `tasks`.
+/// Starts a setup of two nodes, and applies its lab. Only the first node votes, so it stays the
+/// leader. The proxy runs in `tasks`.
 pub(super) async fn start(setup: Setup, tasks: &mut JoinSet<()>) -> anyhow::Result<Cluster> {
     let mut cluster = setup.uninitialised().await?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;

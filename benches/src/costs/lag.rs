@@ -1,4 +1,5 @@
-//! Measures how far a distant node's copy of the history is behind the devices. The values are random, so they cannot be compressed.
+//! Measures how far a distant node's copy of the history is behind the devices. The values are
+//! random, so they cannot be compressed.
 
 use super::distant::{self, DELAY};
 use super::row;
@@ -24,7 +25,8 @@ const TAGS_PER_SEGMENT: usize = 500;
 const SAMPLES_PER_S: usize = SEGMENTS * TAGS_PER_SEGMENT * 10;
 /// The transfers need this long to measure the round trip and to reach their size.
 const WARM_UP: Duration = Duration::from_secs(10);
-/// The duration of the measurement. It covers three measurements of the round trip, during which the transfers pause.
+/// The duration of the measurement. It covers three measurements of the round trip, during which
+/// the transfers pause.
 const SECONDS: i64 = 30;
 /// The copy grows once a second, so this interval finds its greatest lag to within a tenth.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,8 +35,12 @@ pub(super) async fn measure(dir: &Path) -> anyhow::Result<String> {
     let mut tasks = JoinSet::new();
     let lab = Lab::empty().segment("hall", "lab-a").bank("hall", "bank")?;
     let cluster = distant::start(Setup::new(2, lab).in_dir(dir.to_path_buf()), &mut tasks).await?;
-    // These devices are added afterwards, because the simulated plant serves all devices of the lab that it starts with.
-    std::fs::write(cluster.site_file(), cluster.lab().site_toml().to_owned() + &start_devices(&mut tasks).await?)?;
+    // These devices are added afterwards, because the simulated plant serves all devices of the lab
+    // that it starts with.
+    std::fs::write(
+        cluster.site_file(),
+        cluster.lab().site_toml().to_owned() + &start_devices(&mut tasks).await?,
+    )?;
     cluster.apply().await?;
     let started_ms = now_ms()?;
     sleep(WARM_UP).await;
@@ -47,44 +53,94 @@ pub(super) async fn measure(dir: &Path) -> anyhow::Result<String> {
     let mut samples = 0;
     for segment in 0..SEGMENTS {
         let name = format!("area-{segment}");
-        ensure!(cluster.owner(&name).await? == 0, "the distant node has taken over {name}: use an idle host");
-        let histories = stored(&cluster.nodes[0].client, &format!("{name}/noise-{segment}/*"), from_ms).await?;
+        ensure!(
+            cluster.owner(&name).await? == 0,
+            "the distant node has taken over {name}: use an idle host"
+        );
+        let histories = stored(
+            &cluster.nodes[0].client,
+            &format!("{name}/noise-{segment}/*"),
+            from_ms,
+        )
+        .await?;
         // The owner may not have written the last second yet.
-        let is_counted = |time_ms: &i64| (from_ms..from_ms + (SECONDS - 2) * 1_000).contains(time_ms);
-        samples += histories.values().flat_map(|history| &history.samples).filter(|sample| is_counted(&sample.time_ms)).count();
+        let is_counted =
+            |time_ms: &i64| (from_ms..from_ms + (SECONDS - 2) * 1_000).contains(time_ms);
+        samples += histories
+            .values()
+            .flat_map(|history| &history.samples)
+            .filter(|sample| is_counted(&sample.time_ms))
+            .count();
     }
     cluster.finish()?;
     let rate = samples as f64 / (SECONDS - 2) as f64;
-    ensure!(rate >= 0.95 * SAMPLES_PER_S as f64, "only {rate:.0} samples a second were recorded: use an idle host");
-    let measurement = format!("age of the newest sample in a copy, at {rate:.0} samples a second and a round trip of {DELAY:?}");
+    ensure!(
+        rate >= 0.95 * SAMPLES_PER_S as f64,
+        "only {rate:.0} samples a second were recorded: use an idle host"
+    );
+    let measurement = format!(
+        "age of the newest sample in a copy, at {rate:.0} samples a second and a round trip of {DELAY:?}"
+    );
     Ok(row(&measurement, &lags.to_string(), "3000 ms"))
 }
 
 /// Returns the age of a node's newest sample, in the segment that is furthest behind.
 async fn lag(node: &Client, since_ms: i64) -> anyhow::Result<Duration> {
     let histories = stored(node, "*/*/n0", since_ms).await?;
-    let newest_ms: Vec<i64> = histories.values().filter_map(|history| Some(history.samples.last()?.time_ms)).collect();
-    ensure!(newest_ms.len() == SEGMENTS, "the copy has samples of {} segments", newest_ms.len());
+    let newest_ms: Vec<i64> = histories
+        .values()
+        .filter_map(|history| Some(history.samples.last()?.time_ms))
+        .collect();
+    ensure!(
+        newest_ms.len() == SEGMENTS,
+        "the copy has samples of {} segments",
+        newest_ms.len()
+    );
     let oldest_ms = newest_ms.into_iter().min().context("there is no segment")?;
     Ok(Duration::from_millis(now_ms()?.abs_diff(oldest_ms)))
 }
 
 /// Returns the samples that a node has itself.
-async fn stored(node: &Client, selector: &str, from_unix_ms: i64) -> anyhow::Result<BTreeMap<String, SampleHistory>> {
+async fn stored(
+    node: &Client,
+    selector: &str,
+    from_unix_ms: i64,
+) -> anyhow::Result<BTreeMap<String, SampleHistory>> {
     let selectors = vec![selector.to_owned()];
-    query(node, v1::QueryHistoryRequest { selectors, from_unix_ms, passed_on: true, ..Default::default() }).await
+    query(
+        node,
+        v1::QueryHistoryRequest {
+            selectors,
+            from_unix_ms,
+            passed_on: true,
+            ..Default::default()
+        },
+    )
+    .await
 }
 
-/// Starts the devices in `tasks`, and returns their configuration. Their segments are at home on the first node.
+/// Starts the devices in `tasks`, and returns their configuration. Their segments are at home on
+/// the first node.
 async fn start_devices(tasks: &mut JoinSet<()>) -> anyhow::Result<String> {
     let mut text = String::new();
     for segment in 0..SEGMENTS {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         writeln!(text, "[segments.area-{segment}]\nhome = 'lab-a'")?;
-        writeln!(text, "[devices.noise-{segment}]\nsegment = 'area-{segment}'\naddress = '{}'", listener.local_addr()?)?;
-        writeln!(text, "driver = 'modbus-tcp'\npoll = '100ms'\ntimeout = '300ms'")?;
+        writeln!(
+            text,
+            "[devices.noise-{segment}]\nsegment = 'area-{segment}'\naddress = '{}'",
+            listener.local_addr()?
+        )?;
+        writeln!(
+            text,
+            "driver = 'modbus-tcp'\npoll = '100ms'\ntimeout = '300ms'"
+        )?;
         for n in 0..TAGS_PER_SEGMENT {
-            writeln!(text, "tags.n{n} = {{ register = 'input:{}', type = 'u32' }}", 2 * n)?;
+            writeln!(
+                text,
+                "tags.n{n} = {{ register = 'input:{}', type = 'u32' }}",
+                2 * n
+            )?;
         }
         tasks.spawn(async move {
             while let Ok((connection, _)) = listener.accept().await {

@@ -1,5 +1,6 @@
-//! Measures the costs that a rate does not show: log entries, stalls, the lag of copies, CPU time, allocations and memory. The jobs use
-//! only the public API of version 0.3, so they can also measure that version. `docs/reference/benchmarks.md` describes each job.
+//! Measures the costs that a rate does not show: log entries, stalls, the lag of copies, CPU time,
+//! allocations and memory. The jobs use only the public API of version 0.3, so they can also
+//! measure that version. `docs/reference/benchmarks.md` describes each job.
 
 mod allocations;
 mod distant;
@@ -18,7 +19,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// The duration of a warm-up, of an idle period and of a load. It holds whole poll intervals, and 300 ticks of the CPU clock.
+/// The duration of a warm-up, of an idle period and of a load. It holds whole poll intervals, and
+/// 300 ticks of the CPU clock.
 const PERIOD: Duration = Duration::from_secs(3);
 
 /// Arguments of the cost benchmark.
@@ -69,13 +71,22 @@ impl Job {
 ///
 /// # Errors
 /// Fails if a job fails. The other jobs still run, but no file is written.
-#[expect(clippy::print_stdout, reason = "a program that prints a report, row by row")]
+#[expect(
+    clippy::print_stdout,
+    reason = "a program that prints a report, row by row"
+)]
 pub(crate) async fn run(arguments: &CostsArgs) -> anyhow::Result<()> {
     let dir = arguments.disk.canonicalize()?;
     let (version, machine) = (labkeeper::version()?, host_info::describe());
-    let mut report = format!("Labkeeper {version}, on {machine}.\n\n| measurement | result | target |\n|---|---|---|\n");
+    let mut report = format!(
+        "Labkeeper {version}, on {machine}.\n\n| measurement | result | target |\n|---|---|---|\n"
+    );
     print!("{report}");
-    let jobs = if arguments.only.is_empty() { Job::value_variants() } else { arguments.only.as_slice() };
+    let jobs = if arguments.only.is_empty() {
+        Job::value_variants()
+    } else {
+        arguments.only.as_slice()
+    };
     let mut failures = Vec::new();
     for job in jobs {
         match job.run(&dir).await {
@@ -86,17 +97,25 @@ pub(crate) async fn run(arguments: &CostsArgs) -> anyhow::Result<()> {
             Err(error) => failures.push(format!("{job:?}: {error:#}")),
         }
     }
-    ensure!(failures.is_empty(), "these jobs failed:\n{}", failures.join("\n"));
-    arguments.write.as_ref().map_or(Ok(()), |path| doc_section::write_section(path, "costs", &report))
+    ensure!(
+        failures.is_empty(),
+        "these jobs failed:\n{}",
+        failures.join("\n")
+    );
+    arguments.write.as_ref().map_or(Ok(()), |path| {
+        doc_section::write_section(path, "costs", &report)
+    })
 }
 
 fn row(measurement: &str, result: &str, target: &str) -> String {
     format!("| {measurement} | {result} | {target} |\n")
 }
 
-/// Starts a cluster whose lab extends [`labkeeper::lab`], and waits until its start-up work is done. Also returns a client of the leader.
+/// Starts a cluster whose lab extends [`labkeeper::lab`], and waits until its start-up work is
+/// done. Also returns a client of the leader.
 async fn start(setup: Setup, dir: &Path) -> anyhow::Result<(Cluster, Client)> {
-    let cluster = labkeeper::start_site(setup.reaching_only("driven").in_dir(dir.to_path_buf())).await?;
+    let cluster =
+        labkeeper::start_site(setup.reaching_only("driven").in_dir(dir.to_path_buf())).await?;
     let leader = cluster.nodes[cluster.leader().await?].client.clone();
     wait_for_control(&leader).await?;
     sleep(PERIOD).await;
@@ -104,7 +123,12 @@ async fn start(setup: Setup, dir: &Path) -> anyhow::Result<(Cluster, Client)> {
 }
 
 async fn wait_for_control(client: &Client) -> anyhow::Result<()> {
-    wait::until("a verified setpoint", wait::SOON, || async { load::Client::LabkeeperVerified(client.commands()).send(0).await }).await
+    wait::until("a verified setpoint", wait::SOON, || async {
+        load::Client::LabkeeperVerified(client.commands())
+            .send(0)
+            .await
+    })
+    .await
 }
 
 /// Returns a node's metric, which must have no labels.
@@ -112,7 +136,8 @@ async fn metric(client: &Client, name: &str) -> anyhow::Result<f64> {
     counters::find(&client.get("/metrics").await?.1, name)
 }
 
-/// Sends numbered requests one at a time. Returns the increase of `counter` for each request, without the increase of an idle system.
+/// Sends numbered requests one at a time. Returns the increase of `counter` for each request,
+/// without the increase of an idle system.
 async fn cost_per_request(
     counter: impl AsyncFn() -> anyhow::Result<f64>,
     mut request: impl AsyncFnMut(u64) -> anyhow::Result<()>,

@@ -33,10 +33,27 @@ impl DuckDb {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
-        let requests = process.stdin.take().context("DuckDB's stdin is not piped")?;
-        let mut responses = BufReader::new(process.stdout.take().context("DuckDB's stdout is not piped")?).lines();
-        let version = responses.next().context("DuckDB did not report its version")??;
-        Ok(Self { process, requests, responses, version, batch: dir.join("batch.csv") })
+        let requests = process
+            .stdin
+            .take()
+            .context("DuckDB's stdin is not piped")?;
+        let mut responses = BufReader::new(
+            process
+                .stdout
+                .take()
+                .context("DuckDB's stdout is not piped")?,
+        )
+        .lines();
+        let version = responses
+            .next()
+            .context("DuckDB did not report its version")??;
+        Ok(Self {
+            process,
+            requests,
+            responses,
+            version,
+            batch: dir.join("batch.csv"),
+        })
     }
 
     /// Writes a batch to the CSV file that DuckDB reads.
@@ -51,10 +68,12 @@ impl DuckDb {
         Ok(file.flush()?)
     }
 
-    /// Sends a request and blocks until the response arrives. No other task needs to run in the meantime.
+    /// Sends a request and blocks until the response arrives. No other task needs to run in the
+    /// meantime.
     fn request(&mut self, line: &str) -> anyhow::Result<(Duration, DuckDbResponse)> {
         writeln!(self.requests, "{line}")?;
-        let response: DuckDbResponse = serde_json::from_str(&self.responses.next().context("DuckDB did not respond")??)?;
+        let response: DuckDbResponse =
+            serde_json::from_str(&self.responses.next().context("DuckDB did not respond")??)?;
         Ok((Duration::from_secs_f64(response.seconds), response))
     }
 }
@@ -72,7 +91,10 @@ impl Store for DuckDb {
         format!("DuckDB {}", self.version)
     }
 
-    fn import<'a>(&'a mut self, batches: &'a [Batch]) -> LocalBoxFuture<'a, anyhow::Result<Duration>> {
+    fn import<'a>(
+        &'a mut self,
+        batches: &'a [Batch],
+    ) -> LocalBoxFuture<'a, anyhow::Result<Duration>> {
         Box::pin(async move {
             let mut took = Duration::ZERO;
             for batch in batches {
@@ -84,10 +106,18 @@ impl Store for DuckDb {
         })
     }
 
-    fn query(&mut self, tags: usize, from_ms: i64, interval_ms: i64) -> LocalBoxFuture<'_, anyhow::Result<(Duration, Rows)>> {
+    fn query(
+        &mut self,
+        tags: usize,
+        from_ms: i64,
+        interval_ms: i64,
+    ) -> LocalBoxFuture<'_, anyhow::Result<(Duration, Rows)>> {
         Box::pin(async move {
             let tag = if tags == 1 { tag_name(0) } else { "%".into() };
-            let (took, response) = self.request(&format!("ask {tag} {from_ms} {} {interval_ms}", from_ms + DAY_MS))?;
+            let (took, response) = self.request(&format!(
+                "ask {tag} {from_ms} {} {interval_ms}",
+                from_ms + DAY_MS
+            ))?;
             Ok((took, response.rows))
         })
     }

@@ -1,5 +1,5 @@
-//! Runs one Labkeeper node with a data logger of a hundred tags. The logger's samples from yesterday are imported through the normal import
-//! API.
+//! Runs one Labkeeper node with a data logger of a hundred tags. The logger's samples from
+//! yesterday are imported through the normal import API.
 
 use super::{BATCH_S, Batch, DAY_MS, Rows, Store, TAGS, tag_name};
 use anyhow::{Context as _, ensure};
@@ -16,7 +16,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 const DEVICE: &str = "cryo/logger";
-/// Timeout for a day's files to be merged into one. The node checks every five seconds whether it can merge them.
+/// Timeout for a day's files to be merged into one. The node checks every five seconds whether it
+/// can merge them.
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Labkeeper {
@@ -31,12 +32,27 @@ impl Labkeeper {
         let mut tags = String::new();
         for tag in 0..TAGS {
             // Writing into a String cannot fail.
-            let _ = writeln!(tags, "{} = {{ register = \"input:{}\", type = \"f64\", unit = \"degC\" }}", tag_name(tag), 4 * tag);
+            let _ = writeln!(
+                tags,
+                "{} = {{ register = \"input:{}\", type = \"f64\", unit = \"degC\" }}",
+                tag_name(tag),
+                4 * tag
+            );
         }
-        let lab = Lab::empty().segment("cryo", "lab-a").device("cryo", "logger", "bank", &tags)?;
-        let cluster = Setup::new(1, lab).with_default_lease().in_dir(dir.to_path_buf()).start().await?;
+        let lab = Lab::empty()
+            .segment("cryo", "lab-a")
+            .device("cryo", "logger", "bank", &tags)?;
+        let cluster = Setup::new(1, lab)
+            .with_default_lease()
+            .in_dir(dir.to_path_buf())
+            .start()
+            .await?;
         let channel = cluster.nodes[0].client.channel();
-        Ok(Self { cluster, history: HistoryServiceClient::new(channel), until_ms: 0 })
+        Ok(Self {
+            cluster,
+            history: HistoryServiceClient::new(channel),
+            until_ms: 0,
+        })
     }
 
     async fn ingest(&mut self, request: v1::IngestHistoryRequest) -> anyhow::Result<Duration> {
@@ -51,17 +67,26 @@ impl Labkeeper {
             .await?
             .context("no response to the import")?;
         let took = started.elapsed();
-        ensure!(response.samples == count as u64, "{response:?} for {count} samples");
+        ensure!(
+            response.samples == count as u64,
+            "{response:?} for {count} samples"
+        );
         Ok(took)
     }
 }
 
 fn request(tags: impl Iterator<Item = v1::TagHistory>) -> v1::IngestHistoryRequest {
-    v1::IngestHistoryRequest { tags: tags.collect(), source: "logger".into(), ..Default::default() }
+    v1::IngestHistoryRequest {
+        tags: tags.collect(),
+        source: "logger".into(),
+        ..Default::default()
+    }
 }
 
 fn columns(tag: usize, from_ms: i64, values: &[f64]) -> v1::TagHistory {
-    let times = (0..).map(|second| from_ms + second * 1_000).take(values.len());
+    let times = (0..)
+        .map(|second| from_ms + second * 1_000)
+        .take(values.len());
     v1::TagHistory {
         tag: format!("{DEVICE}/{}", tag_name(tag)),
         time_ms: times.flat_map(i64::to_le_bytes).collect(),
@@ -71,7 +96,12 @@ fn columns(tag: usize, from_ms: i64, values: &[f64]) -> v1::TagHistory {
 }
 
 fn numbers(column: &[u8]) -> impl Iterator<Item = f64> {
-    column.as_chunks::<8>().0.iter().copied().map(f64::from_le_bytes)
+    column
+        .as_chunks::<8>()
+        .0
+        .iter()
+        .copied()
+        .map(f64::from_le_bytes)
 }
 
 impl Store for Labkeeper {
@@ -79,12 +109,23 @@ impl Store for Labkeeper {
         format!("Labkeeper {}", env!("CARGO_PKG_VERSION"))
     }
 
-    fn import<'a>(&'a mut self, batches: &'a [Batch]) -> LocalBoxFuture<'a, anyhow::Result<Duration>> {
+    fn import<'a>(
+        &'a mut self,
+        batches: &'a [Batch],
+    ) -> LocalBoxFuture<'a, anyhow::Result<Duration>> {
         Box::pin(async move {
-            let to_request =
-                |batch: &Batch| request(batch.values.iter().enumerate().map(|(tag, values)| columns(tag, batch.from_ms, values)));
+            let to_request = |batch: &Batch| {
+                request(
+                    batch
+                        .values
+                        .iter()
+                        .enumerate()
+                        .map(|(tag, values)| columns(tag, batch.from_ms, values)),
+                )
+            };
             let requests: Vec<_> = batches.iter().map(to_request).collect();
-            self.until_ms = batches.last().map_or(0, |last| last.from_ms) + i64::try_from(BATCH_S * 1_000)?;
+            self.until_ms =
+                batches.last().map_or(0, |last| last.from_ms) + i64::try_from(BATCH_S * 1_000)?;
             let mut took = Duration::ZERO;
             for request in requests {
                 took += self.ingest(request).await?;
@@ -93,9 +134,18 @@ impl Store for Labkeeper {
         })
     }
 
-    fn query(&mut self, tags: usize, from_ms: i64, interval_ms: i64) -> LocalBoxFuture<'_, anyhow::Result<(Duration, Rows)>> {
+    fn query(
+        &mut self,
+        tags: usize,
+        from_ms: i64,
+        interval_ms: i64,
+    ) -> LocalBoxFuture<'_, anyhow::Result<(Duration, Rows)>> {
         Box::pin(async move {
-            let selector = if tags == 1 { format!("{DEVICE}/{}", tag_name(0)) } else { DEVICE.into() };
+            let selector = if tags == 1 {
+                format!("{DEVICE}/{}", tag_name(0))
+            } else {
+                DEVICE.into()
+            };
             let request = v1::QueryHistoryRequest {
                 selectors: vec![selector],
                 from_unix_ms: from_ms,
@@ -112,11 +162,15 @@ impl Store for Labkeeper {
             }
             let took = started.elapsed();
             ensure!(
-                histories.iter().all(|tag| i64::try_from(tag.interval_ms).is_ok_and(|ms| ms == interval_ms)),
+                histories
+                    .iter()
+                    .all(|tag| i64::try_from(tag.interval_ms).is_ok_and(|ms| ms == interval_ms)),
                 "the response uses a different interval"
             );
             let rows = |tag: &v1::TagHistory| -> Rows {
-                let columns = numbers(&tag.min).zip(numbers(&tag.max)).zip(numbers(&tag.value));
+                let columns = numbers(&tag.min)
+                    .zip(numbers(&tag.max))
+                    .zip(numbers(&tag.value));
                 columns.map(|((min, max), mean)| [min, max, mean]).collect()
             };
             Ok((took, histories.iter().flat_map(rows).collect()))
@@ -129,16 +183,31 @@ impl Store for Labkeeper {
 
     fn compact(&mut self) -> LocalBoxFuture<'_, anyhow::Result<u64>> {
         Box::pin(async move {
-            // The first samples of the next day mark this day as complete, and determine how long its last values were valid.
-            self.ingest(request((0..TAGS).map(|tag| columns(tag, self.until_ms, &[20.0])))).await?;
+            // The first samples of the next day mark this day as complete, and determine how long
+            // its last values were valid.
+            self.ingest(request(
+                (0..TAGS).map(|tag| columns(tag, self.until_ms, &[20.0])),
+            ))
+            .await?;
             let samples = self.cluster.nodes[0].data_dir().join("history/samples");
-            wait::until("the day to be merged into one file", COMPACTION_TIMEOUT, || async {
-                // The folder also contains files with the logger's live samples.
-                let is_imported = |file: &DirEntry| file.file_name().to_string_lossy().starts_with("cryo+imported.");
-                let files: Vec<DirEntry> = std::fs::read_dir(&samples)?.flatten().filter(is_imported).collect();
-                ensure!(files.len() == 1, "{} files", files.len());
-                Ok(files[0].metadata()?.len())
-            })
+            wait::until(
+                "the day to be merged into one file",
+                COMPACTION_TIMEOUT,
+                || async {
+                    // The folder also contains files with the logger's live samples.
+                    let is_imported = |file: &DirEntry| {
+                        file.file_name()
+                            .to_string_lossy()
+                            .starts_with("cryo+imported.")
+                    };
+                    let files: Vec<DirEntry> = std::fs::read_dir(&samples)?
+                        .flatten()
+                        .filter(is_imported)
+                        .collect();
+                    ensure!(files.len() == 1, "{} files", files.len());
+                    Ok(files[0].metadata()?.len())
+                },
+            )
             .await
         })
     }

@@ -5,8 +5,8 @@
 //!   query over the day                         ─► each database in turn: time until the response is complete    x rounds
 //! ```
 //!
-//! All databases receive the same samples and must return the same results. They differ in what an acknowledgement guarantees, and the
-//! report states how.
+//! All databases receive the same samples and must return the same results. They differ in what an
+//! acknowledgement guarantees, and the report states how.
 
 mod duckdb;
 mod influx;
@@ -26,13 +26,15 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const TAGS: usize = 100;
-/// One batch is half an hour of all tags, as a data logger would deliver it. Labkeeper accepts at most 262,144 samples per message.
+/// One batch is half an hour of all tags, as a data logger would deliver it. Labkeeper accepts at
+/// most 262,144 samples per message.
 const BATCH_S: usize = 1_800;
 const BATCHES: usize = 48;
-/// How often each database imports the day. The fastest needs only a second or two, so a single run could be dominated by one disk stall.
+/// How often each database imports the day. The fastest needs only a second or two, so a single run
+/// could be dominated by one disk stall.
 const IMPORTS: usize = 3;
-/// The queries: the number of tags, and the interval in seconds. Labkeeper has five-minute rollups, so it cannot use them for the last
-/// query.
+/// The queries: the number of tags, and the interval in seconds. Labkeeper has five-minute rollups,
+/// so it cannot use them for the last query.
 const QUERIES: [(usize, usize); 3] = [(1, 900), (TAGS, 900), (1, 60)];
 
 /// Half an hour of samples in columns, with one value per tag and second.
@@ -48,11 +50,20 @@ type Rows = Vec<[f64; 3]>;
 trait Store {
     /// Returns the name and version.
     fn name(&self) -> String;
-    /// Imports the batches in order. Returns the time until all samples were on disk, excluding the time to encode them in the database's
-    /// input format.
-    fn import<'a>(&'a mut self, batches: &'a [Batch]) -> LocalBoxFuture<'a, anyhow::Result<Duration>>;
-    /// Queries the first `tags` tags for one day from `from_ms`, in intervals of `interval_ms`. Returns the duration and the result.
-    fn query(&mut self, tags: usize, from_ms: i64, interval_ms: i64) -> LocalBoxFuture<'_, anyhow::Result<(Duration, Rows)>>;
+    /// Imports the batches in order. Returns the time until all samples were on disk, excluding the
+    /// time to encode them in the database's input format.
+    fn import<'a>(
+        &'a mut self,
+        batches: &'a [Batch],
+    ) -> LocalBoxFuture<'a, anyhow::Result<Duration>>;
+    /// Queries the first `tags` tags for one day from `from_ms`, in intervals of `interval_ms`.
+    /// Returns the duration and the result.
+    fn query(
+        &mut self,
+        tags: usize,
+        from_ms: i64,
+        interval_ms: i64,
+    ) -> LocalBoxFuture<'_, anyhow::Result<(Duration, Rows)>>;
     /// Brings the data into its final, compacted form, and returns its size in bytes.
     fn compact(&mut self) -> LocalBoxFuture<'_, anyhow::Result<u64>>;
     /// Shuts the database down after a successful run.
@@ -74,9 +85,15 @@ struct StoreResults {
 ///
 /// # Errors
 /// Fails if a database is missing or returns a wrong result.
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints a report, and its progress")]
+#[expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a program that prints a report, and its progress"
+)]
 pub(crate) async fn run(arguments: &DayArgs) -> anyhow::Result<()> {
-    let dir = tempfile::Builder::new().prefix("labkeeper-bench-").tempdir_in(arguments.disk.canonicalize()?)?;
+    let dir = tempfile::Builder::new()
+        .prefix("labkeeper-bench-")
+        .tempdir_in(arguments.disk.canonicalize()?)?;
     let now_ms = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
     let from_ms = (now_ms / DAY_MS - 1) * DAY_MS;
     let mut generator = SampleGenerator::new(from_ms);
@@ -87,15 +104,27 @@ pub(crate) async fn run(arguments: &DayArgs) -> anyhow::Result<()> {
         // Compact now, so that the next database has the host to itself.
         let (name, bytes) = (store.name(), store.compact().await?);
         eprintln!("{name}: {took}, {bytes} bytes");
-        results.push(StoreResults { name, import_time: took.quantile(0.5), bytes, ..StoreResults::default() });
+        results.push(StoreResults {
+            name,
+            import_time: took.quantile(0.5),
+            bytes,
+            ..StoreResults::default()
+        });
         stores.push(store);
     }
     for _ in 0..arguments.rounds {
         for (number, (tags, interval_s)) in QUERIES.into_iter().enumerate() {
             for (store, results) in stores.iter_mut().zip(&mut results) {
-                let (took, rows) = store.query(tags, from_ms, i64::try_from(interval_s * 1_000)?).await?;
+                let (took, rows) = store
+                    .query(tags, from_ms, i64::try_from(interval_s * 1_000)?)
+                    .await?;
                 let mismatch = difference(&rows, &generator.expected_rows[number]);
-                ensure!(mismatch.is_none(), "{} returned a wrong result: {}", results.name, mismatch.unwrap_or_default());
+                ensure!(
+                    mismatch.is_none(),
+                    "{} returned a wrong result: {}",
+                    results.name,
+                    mismatch.unwrap_or_default()
+                );
                 results.query_times[number].add(took);
             }
         }
@@ -116,9 +145,13 @@ enum Kind {
     DuckDb,
 }
 
-/// Imports the day into several fresh instances of one database, one after another. Returns the last instance and the duration of each
-/// import.
-async fn import_repeatedly(kind: Kind, dir: &Path, batches: &[Batch]) -> anyhow::Result<(Box<dyn Store>, Distribution)> {
+/// Imports the day into several fresh instances of one database, one after another. Returns the
+/// last instance and the duration of each import.
+async fn import_repeatedly(
+    kind: Kind,
+    dir: &Path,
+    batches: &[Batch],
+) -> anyhow::Result<(Box<dyn Store>, Distribution)> {
     let mut import_times = Distribution::default();
     let mut import_once = async || {
         let dir = tempfile::tempdir_in(dir)?.keep();
@@ -150,26 +183,45 @@ struct SampleGenerator {
 impl SampleGenerator {
     fn new(from_ms: i64) -> Self {
         let hundredths = (0..).take(TAGS).map(|tag| 2_000 + 100 * tag).collect();
-        let rows = QUERIES.map(|(tags, interval_s)| vec![[0.0; 3]; tags * BATCHES * BATCH_S / interval_s]);
-        Self { at_ms: from_ms, state: 1, hundredths, expected_rows: rows, batches: 0 }
+        let rows =
+            QUERIES.map(|(tags, interval_s)| vec![[0.0; 3]; tags * BATCHES * BATCH_S / interval_s]);
+        Self {
+            at_ms: from_ms,
+            state: 1,
+            hundredths,
+            expected_rows: rows,
+            batches: 0,
+        }
     }
 
-    /// Generates temperatures that drift by up to 0.03 per second, as a 16-bit sensor would report them.
+    /// Generates temperatures that drift by up to 0.03 per second, as a 16-bit sensor would report
+    /// them.
     fn next_batch(&mut self) -> Batch {
         let mut values = Vec::with_capacity(TAGS);
         for tag in 0..TAGS {
             let column: Vec<f64> = (0..BATCH_S).map(|_| self.next_value(tag)).collect();
-            for ((tags, interval_s), rows) in QUERIES.into_iter().zip(&mut self.expected_rows).filter(|((tags, _), _)| tag < *tags) {
+            for ((tags, interval_s), rows) in QUERIES
+                .into_iter()
+                .zip(&mut self.expected_rows)
+                .filter(|((tags, _), _)| tag < *tags)
+            {
                 let first_row = tag * rows.len() / tags + self.batches * BATCH_S / interval_s;
                 for (row, interval) in rows[first_row..].iter_mut().zip(column.chunks(interval_s)) {
                     let min = interval.iter().copied().fold(f64::INFINITY, f64::min);
                     let max = interval.iter().copied().fold(f64::NEG_INFINITY, f64::max);
-                    *row = [min, max, interval.iter().sum::<f64>() / interval.len() as f64];
+                    *row = [
+                        min,
+                        max,
+                        interval.iter().sum::<f64>() / interval.len() as f64,
+                    ];
                 }
             }
             values.push(column);
         }
-        let batch = Batch { from_ms: self.at_ms, values };
+        let batch = Batch {
+            from_ms: self.at_ms,
+            values,
+        };
         self.at_ms += i64::try_from(BATCH_S * 1_000).unwrap_or_default();
         self.batches += 1;
         batch
@@ -190,23 +242,40 @@ fn tag_name(tag: usize) -> String {
     format!("temperature_{tag:02}")
 }
 
-/// Describes the first difference between two results. It allows a tolerance, because the order of summation changes the last digits.
+/// Describes the first difference between two results. It allows a tolerance, because the order of
+/// summation changes the last digits.
 fn difference(actual: &[[f64; 3]], expected: &[[f64; 3]]) -> Option<String> {
     if actual.len() != expected.len() {
-        return Some(format!("{} rows instead of {}", actual.len(), expected.len()));
+        return Some(format!(
+            "{} rows instead of {}",
+            actual.len(),
+            expected.len()
+        ));
     }
-    let is_same = |(a, b): (&[f64; 3], &[f64; 3])| a.iter().zip(b).all(|(a, b)| (a - b).abs() < 1e-6);
-    let index = actual.iter().zip(expected).position(|rows| !is_same(rows))?;
-    Some(format!("{:?} in row {index} instead of {:?}", actual[index], expected[index]))
+    let is_same =
+        |(a, b): (&[f64; 3], &[f64; 3])| a.iter().zip(b).all(|(a, b)| (a - b).abs() < 1e-6);
+    let index = actual
+        .iter()
+        .zip(expected)
+        .position(|rows| !is_same(rows))?;
+    Some(format!(
+        "{:?} in row {index} instead of {:?}",
+        actual[index], expected[index]
+    ))
 }
 
-/// Returns the disk space that the files below a directory occupy. Counts allocated blocks, because some files are sparse.
+/// Returns the disk space that the files below a directory occupy. Counts allocated blocks, because
+/// some files are sparse.
 fn disk_usage(path: &Path) -> anyhow::Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(path)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
-        bytes += if metadata.is_dir() { disk_usage(&entry.path())? } else { 512 * metadata.blocks() };
+        bytes += if metadata.is_dir() {
+            disk_usage(&entry.path())?
+        } else {
+            512 * metadata.blocks()
+        };
     }
     Ok(bytes)
 }
@@ -216,16 +285,37 @@ fn report(results: &[StoreResults], arguments: &DayArgs, flush: Duration) -> Str
     let median = |times: &Distribution| times.quantile(0.5).as_secs_f64();
     // Each metric's value, and whether higher is better.
     let row = |store: &StoreResults| {
-        let import_metrics = [(samples / store.import_time.as_secs_f64() / 1e6, true), (store.bytes as f64 / samples, false)];
-        import_metrics.into_iter().chain(store.query_times.iter().map(|times| (median(times) * 1e3, false))).collect::<Vec<_>>()
+        let import_metrics = [
+            (samples / store.import_time.as_secs_f64() / 1e6, true),
+            (store.bytes as f64 / samples, false),
+        ];
+        import_metrics
+            .into_iter()
+            .chain(
+                store
+                    .query_times
+                    .iter()
+                    .map(|times| (median(times) * 1e3, false)),
+            )
+            .collect::<Vec<_>>()
     };
     let mut text = report_intro(arguments, flush);
     let labkeeper_row = row(&results[0]);
     for (index, results) in results.iter().enumerate() {
         let _ = write!(text, "| {} |", results.name);
-        for ((cell, more_is_better), (labkeeper_cell, _)) in row(results).into_iter().zip(&labkeeper_row) {
-            let ratio = if more_is_better { labkeeper_cell / cell } else { cell / labkeeper_cell };
-            let _ = if index == 0 { write!(text, " {cell:.2} |") } else { write!(text, " {cell:.2} ({ratio:.1}) |") };
+        for ((cell, more_is_better), (labkeeper_cell, _)) in
+            row(results).into_iter().zip(&labkeeper_row)
+        {
+            let ratio = if more_is_better {
+                labkeeper_cell / cell
+            } else {
+                cell / labkeeper_cell
+            };
+            let _ = if index == 0 {
+                write!(text, " {cell:.2} |")
+            } else {
+                write!(text, " {cell:.2} ({ratio:.1}) |")
+            };
         }
         text.push('\n');
     }
@@ -267,7 +357,10 @@ mod tests {
     fn expected_rows_match_the_samples_and_report_shows_ratios() {
         let mut generator = SampleGenerator::new(0);
         let batch = generator.next_batch();
-        let min = batch.values[1][900..].iter().copied().fold(f64::INFINITY, f64::min);
+        let min = batch.values[1][900..]
+            .iter()
+            .copied()
+            .fold(f64::INFINITY, f64::min);
         assert_eq!(generator.expected_rows[1][96 + 1][0], min);
         let times = |ms| {
             let mut times = Distribution::default();
@@ -280,8 +373,16 @@ mod tests {
             bytes: ms * 8_640_000,
             query_times: std::array::from_fn(|_| times(ms)),
         };
-        let arguments = DayArgs { rounds: 1, disk: "target".into(), write: None };
-        let report = report(&[results("us", 1), results("them", 2)], &arguments, Duration::ZERO);
+        let arguments = DayArgs {
+            rounds: 1,
+            disk: "target".into(),
+            write: None,
+        };
+        let report = report(
+            &[results("us", 1), results("them", 2)],
+            &arguments,
+            Duration::ZERO,
+        );
         assert!(
             report.ends_with(
                 "| us | 8640.00 | 1.00 | 1.00 | 1.00 | 1.00 |\n| them | 4320.00 (2.0) | 2.00 (2.0) | 2.00 (2.0) | 2.00 (2.0) | 2.00 (2.0) |\n"

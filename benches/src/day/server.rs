@@ -20,10 +20,23 @@ impl Server {
     ///
     /// # Errors
     /// Fails if it does not respond in time.
-    pub(super) async fn start(program: &str, args: &[&str], port: Port, log: &Path, health: &str) -> anyhow::Result<Self> {
+    pub(super) async fn start(
+        program: &str,
+        args: &[&str],
+        port: Port,
+        log: &Path,
+        health: &str,
+    ) -> anyhow::Result<Self> {
         let process = Process::start(program, Path::new(program), args, log)?;
-        let server = Self { _process: process, port, client: Client::new() };
-        wait::until(program, wait::SOON, || server.request(Method::GET, health, &[], Vec::new())).await?;
+        let server = Self {
+            _process: process,
+            port,
+            client: Client::new(),
+        };
+        wait::until(program, wait::SOON, || {
+            server.request(Method::GET, health, &[], Vec::new())
+        })
+        .await?;
         Ok(server)
     }
 
@@ -31,7 +44,12 @@ impl Server {
     ///
     /// # Errors
     /// Fails if a request is rejected.
-    pub(super) async fn post_all(&self, path: &str, query: &[(&str, &str)], bodies: Vec<Vec<u8>>) -> anyhow::Result<Duration> {
+    pub(super) async fn post_all(
+        &self,
+        path: &str,
+        query: &[(&str, &str)],
+        bodies: Vec<Vec<u8>>,
+    ) -> anyhow::Result<Duration> {
         let mut took = Duration::ZERO;
         for body in bodies {
             took += self.request(Method::POST, path, query, body).await?.0;
@@ -56,7 +74,11 @@ impl Server {
         let response = self.client.execute(request).await?;
         let (status, text) = (response.status(), response.bytes().await?.to_vec());
         let took = started.elapsed();
-        ensure!(status.is_success(), "{path}: {status}: {}", String::from_utf8_lossy(&text));
+        ensure!(
+            status.is_success(),
+            "{path}: {status}: {}",
+            String::from_utf8_lossy(&text)
+        );
         Ok((took, text))
     }
 }

@@ -49,18 +49,37 @@ pub(super) fn section(results: &Results, dir: &Path, etcd_version: &str) -> Stri
 }
 
 fn leader_table(results: &Results) -> String {
-    let mut text = format!("| milliseconds | system | {ROW_HEADER} x etcd | x tuned etcd |\n|---|---|--:|--:|--:|--:|--:|--:|--:|\n");
+    let mut text = format!(
+        "| milliseconds | system | {ROW_HEADER} x etcd | x tuned etcd |\n|---|---|--:|--:|--:|--:|--:|--:|--:|\n"
+    );
     let median = |outages: &Distribution| outages.quantile(0.5).as_secs_f64();
-    for (&(role, fault, system), outages) in results.iter().filter(|((role, ..), _)| *role == Role::Leader) {
-        let ratio = |peer: System| results.get(&(role, fault, peer)).map_or(f64::NAN, |baseline| median(outages) / median(baseline));
-        let _ = writeln!(text, "{} {:.2} | {:.2} |", row((role, fault, system), outages), ratio(System::Etcd), ratio(System::EtcdTuned));
+    for (&(role, fault, system), outages) in results
+        .iter()
+        .filter(|((role, ..), _)| *role == Role::Leader)
+    {
+        let ratio = |peer: System| {
+            results
+                .get(&(role, fault, peer))
+                .map_or(f64::NAN, |baseline| median(outages) / median(baseline))
+        };
+        let _ = writeln!(
+            text,
+            "{} {:.2} | {:.2} |",
+            row((role, fault, system), outages),
+            ratio(System::Etcd),
+            ratio(System::EtcdTuned)
+        );
     }
     text
 }
 
 fn owner_table(results: &Results) -> String {
-    let mut text = format!("| milliseconds | system | {ROW_HEADER}\n|---|---|--:|--:|--:|--:|--:|\n");
-    for (case, outages) in results.iter().filter(|((role, ..), _)| *role != Role::Leader) {
+    let mut text =
+        format!("| milliseconds | system | {ROW_HEADER}\n|---|---|--:|--:|--:|--:|--:|\n");
+    for (case, outages) in results
+        .iter()
+        .filter(|((role, ..), _)| *role != Role::Leader)
+    {
         let _ = writeln!(text, "{}", row(*case, outages));
     }
     text
@@ -100,9 +119,17 @@ mod tests {
             ((Role::Leader, Fault::Freeze, System::Labkeeper), 400),
             ((Role::Owner, Fault::Freeze, System::Labkeeper), 1_900),
         ] {
-            results.entry(case).or_default().add(Duration::from_millis(ms));
+            results
+                .entry(case)
+                .or_default()
+                .add(Duration::from_millis(ms));
         }
-        assert!(leader_table(&results).ends_with("| leader, frozen | Labkeeper | 1 | 400 | 400 | 400 | 400 | 0.40 | 2.00 |\n"));
-        assert!(owner_table(&results).ends_with("--:|\n| owner, frozen | Labkeeper | 1 | 1900 | 1900 | 1900 | 1900 |\n"));
+        assert!(leader_table(&results).ends_with(
+            "| leader, frozen | Labkeeper | 1 | 400 | 400 | 400 | 400 | 0.40 | 2.00 |\n"
+        ));
+        assert!(
+            owner_table(&results)
+                .ends_with("--:|\n| owner, frozen | Labkeeper | 1 | 1900 | 1900 | 1900 | 1900 |\n")
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Counts the samples in a stream of gRPC messages as the bytes arrive, and decodes only one sample per message. Fifty subscribers that
-//! decoded everything would overload the host.
+//! Counts the samples in a stream of gRPC messages as the bytes arrive, and decodes only one sample
+//! per message. Fifty subscribers that decoded everything would overload the host.
 
 /// The number of the field `samples` in `WatchTagsResponse`.
 const SAMPLES_FIELD: u8 = 2;
@@ -33,7 +33,15 @@ pub(super) struct SampleCounter {
 
 impl SampleCounter {
     pub(super) const fn new() -> Self {
-        Self { state: ParseState::Header(0), remaining: 0, length: 0, field: 0, samples: 0, first: vec![], is_first: true }
+        Self {
+            state: ParseState::Header(0),
+            remaining: 0,
+            length: 0,
+            field: 0,
+            samples: 0,
+            first: vec![],
+            is_first: true,
+        }
     }
 
     /// Parses the next bytes. Calls `on_first` with the first sample of each message.
@@ -43,21 +51,37 @@ impl SampleCounter {
             self.state = match self.state {
                 ParseState::Header(read) => {
                     // The first header byte is the compression flag. No message is compressed.
-                    self.remaining = if read == 0 { 0 } else { self.remaining << 8 | usize::from(byte) };
+                    self.remaining = if read == 0 {
+                        0
+                    } else {
+                        self.remaining << 8 | usize::from(byte)
+                    };
                     self.is_first = true;
                     bytes = &bytes[1..];
-                    self.state = if read < 4 { ParseState::Header(read + 1) } else { self.state_after_field() };
+                    self.state = if read < 4 {
+                        ParseState::Header(read + 1)
+                    } else {
+                        self.state_after_field()
+                    };
                     continue;
                 }
                 ParseState::Key => {
                     (self.field, self.length) = (byte >> 3, 0);
-                    if byte & 7 == 0 { ParseState::Varint } else { ParseState::Length(0) }
+                    if byte & 7 == 0 {
+                        ParseState::Varint
+                    } else {
+                        ParseState::Length(0)
+                    }
                 }
                 ParseState::Varint if byte < 0x80 => ParseState::Key,
                 ParseState::Varint => ParseState::Varint,
                 ParseState::Length(bits) => {
                     self.length |= usize::from(byte & 0x7f) << bits;
-                    if byte < 0x80 { ParseState::Entry(self.length) } else { ParseState::Length(bits + 7) }
+                    if byte < 0x80 {
+                        ParseState::Entry(self.length)
+                    } else {
+                        ParseState::Length(bits + 7)
+                    }
                 }
                 ParseState::Entry(pending) => {
                     consumed = pending.min(bytes.len());
@@ -87,7 +111,11 @@ impl SampleCounter {
     }
 
     const fn state_after_field(&self) -> ParseState {
-        if self.remaining == 0 { ParseState::Header(0) } else { ParseState::Key }
+        if self.remaining == 0 {
+            ParseState::Header(0)
+        } else {
+            ParseState::Key
+        }
     }
 }
 
@@ -99,10 +127,25 @@ mod tests {
 
     #[test]
     fn samples_are_counted_for_any_chunk_size() {
-        let sample = |n: usize| TagSample { tag: format!("s/d/{}", "x".repeat(n)), sample: None };
-        let readings = vec![TagReading { tag: "s/d/a".into(), description: "y".repeat(300), ..Default::default() }];
-        let first = WatchTagsResponse { readings, samples: (0..200).map(sample).collect(), skipped: 300, ..Default::default() };
-        let second = WatchTagsResponse { samples: vec![sample(7)], ..Default::default() };
+        let sample = |n: usize| TagSample {
+            tag: format!("s/d/{}", "x".repeat(n)),
+            sample: None,
+        };
+        let readings = vec![TagReading {
+            tag: "s/d/a".into(),
+            description: "y".repeat(300),
+            ..Default::default()
+        }];
+        let first = WatchTagsResponse {
+            readings,
+            samples: (0..200).map(sample).collect(),
+            skipped: 300,
+            ..Default::default()
+        };
+        let second = WatchTagsResponse {
+            samples: vec![sample(7)],
+            ..Default::default()
+        };
         let mut stream = vec![];
         for message in [first, WatchTagsResponse::default(), second] {
             stream.push(0);
@@ -112,8 +155,16 @@ mod tests {
         for size in [1, 2, 3, 7, 100, stream.len()] {
             let mut counter = SampleCounter::new();
             let mut first_samples = vec![];
-            stream.chunks(size).for_each(|bytes| counter.feed(bytes, |sample| first_samples.push(TagSample::decode(sample).unwrap())));
-            assert_eq!((counter.samples, first_samples), (201, vec![sample(0), sample(7)]), "chunk size {size}");
+            stream.chunks(size).for_each(|bytes| {
+                counter.feed(bytes, |sample| {
+                    first_samples.push(TagSample::decode(sample).unwrap())
+                })
+            });
+            assert_eq!(
+                (counter.samples, first_samples),
+                (201, vec![sample(0), sample(7)]),
+                "chunk size {size}"
+            );
         }
     }
 }

@@ -13,14 +13,26 @@ use tokio_tungstenite::tungstenite::Message;
 /// Receives and counts samples until it is cancelled.
 pub(super) async fn subscribe(url: String, tally: Arc<Tally>) -> anyhow::Result<()> {
     let (mut socket, _) = connect_async(url).await?;
-    let subscription = LiveSubscribe { selectors: vec![], rate_hz_max: 50, parts: true, ..Default::default() };
-    let request = LiveRequest { kind: Some(live_request::Kind::Subscribe(subscription)) };
-    socket.send(Message::binary(request.encode_to_vec())).await?;
+    let subscription = LiveSubscribe {
+        selectors: vec![],
+        rate_hz_max: 50,
+        parts: true,
+        ..Default::default()
+    };
+    let request = LiveRequest {
+        kind: Some(live_request::Kind::Subscribe(subscription)),
+    };
+    socket
+        .send(Message::binary(request.encode_to_vec()))
+        .await?;
     loop {
         let message = socket.next().await.context("the socket was closed")??;
         if let Some(Kind::Frame(frame)) = LiveResponse::decode(message.into_data())?.kind {
             tally.add(frame.ids.len() as u64);
-            let time = frame.dt_ms.first().map_or(0, |dt| frame.base_unix_ms + i64::from(*dt));
+            let time = frame
+                .dt_ms
+                .first()
+                .map_or(0, |dt| frame.base_unix_ms + i64::from(*dt));
             tally.add_latency(time * 1_000_000);
         }
     }

@@ -1,4 +1,5 @@
-//! Runs Labkeeper's buses without the rest of a node, in a separate process, so that their CPU time can be measured on its own.
+//! Runs Labkeeper's buses without the rest of a node, in a separate process, so that their CPU time
+//! can be measured on its own.
 
 use super::TAGS;
 use labkeeper_drivers::{BusHandle, BusOptions, SampleSink, SystemClock, buses};
@@ -23,7 +24,10 @@ struct Latest(Mutex<VecDeque<Sample>>);
 
 impl SampleSink for Latest {
     fn sample(&self, _: &Name, _: &Name, _: usize, sample: Sample) {
-        let mut latest = self.0.lock().expect("no thread panics while it holds the lock");
+        let mut latest = self
+            .0
+            .lock()
+            .expect("no thread panics while it holds the lock");
         latest.truncate(usize::from(TAGS) - 1);
         latest.push_front(sample);
     }
@@ -31,15 +35,45 @@ impl SampleSink for Latest {
 
 /// Polls until the process is killed.
 pub(crate) async fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let mut device = DeviceSpec { poll: Duration::from_micros(arguments.interval_us.max(1)), ..DeviceSpec::default() };
+    let mut device = DeviceSpec {
+        poll: Duration::from_micros(arguments.interval_us.max(1)),
+        ..DeviceSpec::default()
+    };
     for n in 0..TAGS {
-        let source = Register { table: Table::Holding, address: 2 * n }.into();
-        device.tags.insert(Name::new(&format!("t{n:02}"))?, TagSpec { source, value_type: ValueType::F32, ..TagSpec::default() });
+        let source = Register {
+            table: Table::Holding,
+            address: 2 * n,
+        }
+        .into();
+        device.tags.insert(
+            Name::new(&format!("t{n:02}"))?,
+            TagSpec {
+                source,
+                value_type: ValueType::F32,
+                ..TagSpec::default()
+            },
+        );
     }
     let name = Name::new("device")?;
-    let devices = arguments.ports.iter().map(|port| (name.clone(), DeviceSpec { address: format!("127.0.0.1:{port}"), ..device.clone() }));
-    let start =
-        |bus| BusHandle::spawn(bus, BusOptions::default(), Arc::new(Latest::default()), Arc::new(SystemClock), CancellationToken::new()).1;
+    let devices = arguments.ports.iter().map(|port| {
+        (
+            name.clone(),
+            DeviceSpec {
+                address: format!("127.0.0.1:{port}"),
+                ..device.clone()
+            },
+        )
+    });
+    let start = |bus| {
+        BusHandle::spawn(
+            bus,
+            BusOptions::default(),
+            Arc::new(Latest::default()),
+            Arc::new(SystemClock),
+            CancellationToken::new(),
+        )
+        .1
+    };
     futures::future::try_join_all(buses(devices).into_iter().map(start)).await?;
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Counts the bytes that processes send over TCP. Linux has this count only for each connection, and `ss` shows it.
+//! Counts the bytes that processes send over TCP. Linux has this count only for each connection,
+//! and `ss` shows it.
 
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeMap;
@@ -10,27 +11,57 @@ pub(super) struct Traffic(BTreeMap<(String, String), u64>);
 impl Traffic {
     /// Reads the counts of the given processes.
     pub(super) fn read(processes: &[u32]) -> anyhow::Result<Self> {
-        let arguments = ["--tcp", "--info", "--numeric", "--processes", "--oneline", "state", "established"];
-        let output = std::process::Command::new("ss").args(arguments).output().context("starting ss (package iproute2)")?;
+        let arguments = [
+            "--tcp",
+            "--info",
+            "--numeric",
+            "--processes",
+            "--oneline",
+            "state",
+            "established",
+        ];
+        let output = std::process::Command::new("ss")
+            .args(arguments)
+            .output()
+            .context("starting ss (package iproute2)")?;
         let traffic = Self::parse(&String::from_utf8_lossy(&output.stdout), processes);
-        ensure!(!traffic.0.is_empty(), "ss shows no byte counts for the nodes: {}", String::from_utf8_lossy(&output.stderr));
+        ensure!(
+            !traffic.0.is_empty(),
+            "ss shows no byte counts for the nodes: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         Ok(traffic)
     }
 
     fn parse(text: &str, processes: &[u32]) -> Self {
-        let lines = text.lines().filter(|line| processes.iter().any(|process| line.contains(&format!("pid={process},"))));
+        let lines = text.lines().filter(|line| {
+            processes
+                .iter()
+                .any(|process| line.contains(&format!("pid={process},")))
+        });
         let counts = lines.filter_map(|line| {
             // The addresses follow the lengths of two queues.
             let mut words = line.split_whitespace().skip(2);
             let addresses = (words.next()?.to_owned(), words.next()?.to_owned());
-            Some((addresses, words.find_map(|word| word.strip_prefix("bytes_sent:"))?.parse::<u64>().ok()?))
+            Some((
+                addresses,
+                words
+                    .find_map(|word| word.strip_prefix("bytes_sent:"))?
+                    .parse::<u64>()
+                    .ok()?,
+            ))
         });
         Self(counts.collect())
     }
 
     /// Returns the bytes sent since `earlier` on the connections that are still open.
     pub(super) fn bytes_since(&self, earlier: &Self) -> u64 {
-        self.0.iter().map(|(addresses, bytes)| bytes.saturating_sub(earlier.0.get(addresses).copied().unwrap_or(0))).sum()
+        self.0
+            .iter()
+            .map(|(addresses, bytes)| {
+                bytes.saturating_sub(earlier.0.get(addresses).copied().unwrap_or(0))
+            })
+            .sum()
     }
 }
 

@@ -1,7 +1,9 @@
-//! Measures the idle memory of a supervised child and its restart time after a crash, compared with a bare task and with Erlang.
+//! Measures the idle memory of a supervised child and its restart time after a crash, compared with
+//! a bare task and with Erlang.
 //!
-//! Each measurement runs in its own process, so that none reuses memory from another. `probe.rs` is the Rust side, and
-//! `erlang/supervision.escript` is the Erlang side. This module runs them in turn and tabulates the results.
+//! Each measurement runs in its own process, so that none reuses memory from another. `probe.rs` is
+//! the Rust side, and `erlang/supervision.escript` is the Erlang side. This module runs them in
+//! turn and tabulates the results.
 
 pub(crate) mod probe;
 
@@ -61,14 +63,19 @@ enum Contestant {
     Erlang,
 }
 
-const CONTESTANTS: [Contestant; 3] = [Contestant::Rust(Program::Supervised), Contestant::Erlang, Contestant::Rust(Program::Bare)];
+const CONTESTANTS: [Contestant; 3] = [
+    Contestant::Rust(Program::Supervised),
+    Contestant::Erlang,
+    Contestant::Rust(Program::Bare),
+];
 
 /// The results of one process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ProbeResult {
     /// The resident memory per idle child.
     resident_bytes: u64,
-    /// The times from an isolated crash to the first statement of the restarted child, in ascending order.
+    /// The times from an isolated crash to the first statement of the restarted child, in ascending
+    /// order.
     isolated_ns: Vec<u64>,
     /// The same for back-to-back crashes.
     back_to_back_ns: Vec<u64>,
@@ -80,13 +87,19 @@ struct ProbeResult {
 ///
 /// # Errors
 /// Fails if a program is missing or exits without results.
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "a program that prints a report, and its progress")]
+#[expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a program that prints a report, and its progress"
+)]
 pub(crate) async fn run(arguments: &SupervisionArgs) -> anyhow::Result<()> {
     ensure!(
         arguments.children > 0 && arguments.crashes > 0 && arguments.rounds > 0,
         "--children, --crashes and --rounds must be greater than zero"
     );
-    let dir = tempfile::Builder::new().prefix("labkeeper-bench-").tempdir()?;
+    let dir = tempfile::Builder::new()
+        .prefix("labkeeper-bench-")
+        .tempdir()?;
     let escript = dir.path().join("supervision.escript");
     std::fs::write(&escript, ESCRIPT)?;
     let load = host_info::load_average();
@@ -97,10 +110,20 @@ pub(crate) async fn run(arguments: &SupervisionArgs) -> anyhow::Result<()> {
                 Contestant::Rust(program) => rust_command(*program, arguments)?,
                 Contestant::Erlang => erlang_command(&escript, arguments),
             };
-            let output = command.output().await.with_context(|| format!("running {contestant:?}"))?;
-            ensure!(output.status.success(), "{contestant:?}: {}", String::from_utf8_lossy(&output.stderr));
+            let output = command
+                .output()
+                .await
+                .with_context(|| format!("running {contestant:?}"))?;
+            ensure!(
+                output.status.success(),
+                "{contestant:?}: {}",
+                String::from_utf8_lossy(&output.stderr)
+            );
             let result = ProbeResult::parse(&String::from_utf8(output.stdout)?)?;
-            let (isolated, back_to_back) = (quantile_us(&result.isolated_ns, 500), quantile_us(&result.back_to_back_ns, 500));
+            let (isolated, back_to_back) = (
+                quantile_us(&result.isolated_ns, 500),
+                quantile_us(&result.back_to_back_ns, 500),
+            );
             eprintln!(
                 "round {}: {contestant:?} {} B, isolated {isolated:.1} us, back-to-back {back_to_back:.1} us",
                 round + 1,
@@ -124,15 +147,25 @@ fn rust_command(program: Program, arguments: &SupervisionArgs) -> anyhow::Result
         Program::Supervised => "supervised",
         Program::Bare => "bare",
     };
-    let SupervisionArgs { children, crashes, .. } = arguments;
+    let SupervisionArgs {
+        children, crashes, ..
+    } = arguments;
     command.args(["supervision-probe", "--program", name]);
-    command.args(["--children".to_owned(), children.to_string(), "--crashes".to_owned(), crashes.to_string()]);
+    command.args([
+        "--children".to_owned(),
+        children.to_string(),
+        "--crashes".to_owned(),
+        crashes.to_string(),
+    ]);
     Ok(command)
 }
 
 fn erlang_command(escript: &Path, arguments: &SupervisionArgs) -> Command {
     let mut command = Command::new("escript");
-    command.arg(escript).args([arguments.children.to_string(), arguments.crashes.to_string()]);
+    command.arg(escript).args([
+        arguments.children.to_string(),
+        arguments.crashes.to_string(),
+    ]);
     command
 }
 
@@ -143,8 +176,10 @@ impl ProbeResult {
         for line in output.lines() {
             let mut fields = line.split_whitespace();
             let key = fields.next().unwrap_or_default();
-            let mut numbers: Vec<u64> =
-                fields.map(str::parse).collect::<Result<_, _>>().with_context(|| format!("the values of {key} are not numbers"))?;
+            let mut numbers: Vec<u64> = fields
+                .map(str::parse)
+                .collect::<Result<_, _>>()
+                .with_context(|| format!("the values of {key} are not numbers"))?;
             numbers.sort_unstable();
             let first = numbers.first().copied().unwrap_or_default();
             match key {
@@ -155,7 +190,9 @@ impl ProbeResult {
                 _ => {}
             }
         }
-        let complete = result.resident_bytes > 0 && !result.isolated_ns.is_empty() && !result.back_to_back_ns.is_empty();
+        let complete = result.resident_bytes > 0
+            && !result.isolated_ns.is_empty()
+            && !result.back_to_back_ns.is_empty();
         ensure!(complete, "results are missing in {output:?}");
         Ok(result)
     }
@@ -163,10 +200,18 @@ impl ProbeResult {
 
 /// Returns the quantile at `per_mille` thousandths, in microseconds.
 fn quantile_us(ascending_ns: &[u64], per_mille: usize) -> f64 {
-    ascending_ns.get(ascending_ns.len() * per_mille / 1_000).map_or(f64::NAN, |time| *time as f64 / 1e3)
+    ascending_ns
+        .get(ascending_ns.len() * per_mille / 1_000)
+        .map_or(f64::NAN, |time| *time as f64 / 1e3)
 }
 
-fn section(arguments: &SupervisionArgs, load: &str, supervised: &[ProbeResult], erlang: &[ProbeResult], bare: &[ProbeResult]) -> String {
+fn section(
+    arguments: &SupervisionArgs,
+    load: &str,
+    supervised: &[ProbeResult],
+    erlang: &[ProbeResult],
+    bare: &[ProbeResult],
+) -> String {
     let release = erlang.first().map_or(0, |result| result.release);
     let mut section = String::from(INTRO);
     let _ = write!(
@@ -179,15 +224,27 @@ fn section(arguments: &SupervisionArgs, load: &str, supervised: &[ProbeResult], 
         arguments.crashes,
         arguments.rounds
     );
-    for (name, rounds) in [("Labkeeper's supervisor", supervised), ("Erlang/OTP's supervisor", erlang), ("a bare tokio task", bare)] {
+    for (name, rounds) in [
+        ("Labkeeper's supervisor", supervised),
+        ("Erlang/OTP's supervisor", erlang),
+        ("a bare tokio task", bare),
+    ] {
         let _ = writeln!(section, "| {name} | {} |", result_cells(rounds));
     }
     let ratio = |metric: fn(&ProbeResult) -> f64| {
-        median_with_range(supervised.iter().zip(erlang).map(|(rust_result, erlang_result)| metric(rust_result) / metric(erlang_result)), 2)
+        median_with_range(
+            supervised
+                .iter()
+                .zip(erlang)
+                .map(|(rust_result, erlang_result)| metric(rust_result) / metric(erlang_result)),
+            2,
+        )
     };
     let memory = ratio(|result| result.resident_bytes as f64);
-    let (isolated, back_to_back) =
-        (ratio(|result| quantile_us(&result.isolated_ns, 500)), ratio(|result| quantile_us(&result.back_to_back_ns, 500)));
+    let (isolated, back_to_back) = (
+        ratio(|result| quantile_us(&result.isolated_ns, 500)),
+        ratio(|result| quantile_us(&result.back_to_back_ns, 500)),
+    );
     let _ = writeln!(
         section,
         "\nLabkeeper's results divided by Erlang's, per round: memory {memory}, isolated crashes {isolated}, back-to-back crashes {back_to_back}."
@@ -198,11 +255,22 @@ fn section(arguments: &SupervisionArgs, load: &str, supervised: &[ProbeResult], 
 fn result_cells(rounds: &[ProbeResult]) -> String {
     let memory = median_with_range(rounds.iter().map(|result| result.resident_bytes as f64), 0);
     let time = |times: fn(&ProbeResult) -> &[u64], per_mille| {
-        median_with_range(rounds.iter().map(|result| quantile_us(times(result), per_mille)), 0)
+        median_with_range(
+            rounds
+                .iter()
+                .map(|result| quantile_us(times(result), per_mille)),
+            0,
+        )
     };
     let isolated = |per_mille| time(|result| &result.isolated_ns, per_mille);
     let back_to_back = |per_mille| time(|result| &result.back_to_back_ns, per_mille);
-    format!("{memory} | {} | {} | {} | {}", isolated(500), isolated(990), back_to_back(500), back_to_back(990))
+    format!(
+        "{memory} | {} | {} | {} | {}",
+        isolated(500),
+        isolated(990),
+        back_to_back(500),
+        back_to_back(990)
+    )
 }
 
 /// Formats the median with the minimum and maximum.
@@ -210,7 +278,11 @@ fn median_with_range(values: impl Iterator<Item = f64>, decimals: usize) -> Stri
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
     let at = |index: usize| values.get(index).copied().unwrap_or(f64::NAN);
-    let (median, min, max) = (at(values.len() / 2), at(0), at(values.len().saturating_sub(1)));
+    let (median, min, max) = (
+        at(values.len() / 2),
+        at(0),
+        at(values.len().saturating_sub(1)),
+    );
     format!("{median:.decimals$} ({min:.decimals$} to {max:.decimals$})")
 }
 
@@ -237,13 +309,29 @@ mod tests {
 
     #[test]
     fn results_are_parsed_and_formatted_with_their_range() {
-        let result = ProbeResult::parse("release 25\nresident_bytes 2300\nrare_ns 3000 1000 2000\nother 1\nrow_ns 500\n").unwrap();
+        let result = ProbeResult::parse(
+            "release 25\nresident_bytes 2300\nrare_ns 3000 1000 2000\nother 1\nrow_ns 500\n",
+        )
+        .unwrap();
         assert_eq!(
             result,
-            ProbeResult { resident_bytes: 2300, isolated_ns: vec![1000, 2000, 3000], back_to_back_ns: vec![500], release: 25 }
+            ProbeResult {
+                resident_bytes: 2300,
+                isolated_ns: vec![1000, 2000, 3000],
+                back_to_back_ns: vec![500],
+                release: 25
+            }
         );
-        let slower = ProbeResult { isolated_ns: vec![9000], back_to_back_ns: vec![2000], ..result.clone() };
-        let slowest = ProbeResult { isolated_ns: vec![30_000], resident_bytes: 2600, ..slower.clone() };
+        let slower = ProbeResult {
+            isolated_ns: vec![9000],
+            back_to_back_ns: vec![2000],
+            ..result.clone()
+        };
+        let slowest = ProbeResult {
+            isolated_ns: vec![30_000],
+            resident_bytes: 2600,
+            ..slower.clone()
+        };
         let expected = "2300 (2300 to 2600) | 9 (2 to 30) | 9 (3 to 30) | 2 (0 to 2) | 2 (0 to 2)";
         assert_eq!(result_cells(&[slowest, result, slower]), expected);
     }

@@ -1,11 +1,15 @@
-//! The Rust side of the supervision benchmark, run in its own process. Many children wait for a message, and crash when they receive one.
+//! The Rust side of the supervision benchmark, run in its own process. Many children wait for a
+//! message, and crash when they receive one.
 //!
-//! The same children run in two programs. In one, Labkeeper's supervisor restarts them. In the other, they are bare tasks that a loop over
-//! a `JoinSet` restarts, which is the lower bound for the cost of supervision.
+//! The same children run in two programs. In one, Labkeeper's supervisor restarts them. In the
+//! other, they are bare tasks that a loop over a `JoinSet` restarts, which is the lower bound for
+//! the cost of supervision.
 //!
-//! The output has the same format as that of `erlang/supervision.escript`: lines of a key followed by numbers. `resident_bytes` is the
-//! memory per child. `rare_ns` lists the restart times of isolated crashes, which find threads asleep and caches cold. `row_ns` lists those
-//! of back-to-back crashes. A restart time runs from just before the panic to the first statement of the restarted child.
+//! The output has the same format as that of `erlang/supervision.escript`: lines of a key followed
+//! by numbers. `resident_bytes` is the memory per child. `rare_ns` lists the restart times of
+//! isolated crashes, which find threads asleep and caches cold. `row_ns` lists those of
+//! back-to-back crashes. A restart time runs from just before the panic to the first statement of
+//! the restarted child.
 
 use super::{ProbeArguments, Program};
 use anyhow::Context as _;
@@ -22,15 +26,18 @@ use tokio_util::sync::CancellationToken;
 const MAILBOX_CAPACITY: usize = 8;
 /// The pause between two isolated crashes. It is long enough for the threads to go to sleep.
 const ISOLATED_CRASH_PAUSE: Duration = Duration::from_millis(10);
-/// The step from one crashing child to the next. It is prime, and therefore coprime to any round number of children, so the crashes are
-/// spread over all of them.
+/// The step from one crashing child to the next. It is prime, and therefore coprime to any round
+/// number of children, so the crashes are spread over all of them.
 const STRIDE: usize = 7_919;
 
 /// Runs one program and prints its results.
 ///
 /// # Errors
 /// Fails if a child does not start, or `/proc` is unavailable.
-#[expect(clippy::print_stdout, reason = "the parent process reads the results from stdout")]
+#[expect(
+    clippy::print_stdout,
+    reason = "the parent process reads the results from stdout"
+)]
 pub(crate) async fn run(arguments: &ProbeArguments) -> anyhow::Result<()> {
     let (started, mut starts) = mpsc::unbounded_channel();
     let registry = Arc::new(ChildRegistry::new(arguments.children, started));
@@ -45,8 +52,14 @@ pub(crate) async fn run(arguments: &ProbeArguments) -> anyhow::Result<()> {
     let grown = resident_bytes()?.saturating_sub(before);
     println!("resident_bytes {}", grown / arguments.children.max(1));
 
-    println!("rare_ns {}", measure_restarts(arguments, &registry, &mut starts, ISOLATED_CRASH_PAUSE).await?);
-    println!("row_ns {}", measure_restarts(arguments, &registry, &mut starts, Duration::ZERO).await?);
+    println!(
+        "rare_ns {}",
+        measure_restarts(arguments, &registry, &mut starts, ISOLATED_CRASH_PAUSE).await?
+    );
+    println!(
+        "row_ns {}",
+        measure_restarts(arguments, &registry, &mut starts, Duration::ZERO).await?
+    );
     Ok(())
 }
 
@@ -62,9 +75,20 @@ async fn measure_restarts(
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;
         }
-        let mailbox = registry.mailbox(crash * STRIDE % arguments.children).context("a child has no mailbox")?;
-        mailbox.send(1).await.context("a child's mailbox is closed")?;
-        times.push(starts.recv().await.context("a child was not restarted")?.to_string());
+        let mailbox = registry
+            .mailbox(crash * STRIDE % arguments.children)
+            .context("a child has no mailbox")?;
+        mailbox
+            .send(1)
+            .await
+            .context("a child's mailbox is closed")?;
+        times.push(
+            starts
+                .recv()
+                .await
+                .context("a child was not restarted")?
+                .to_string(),
+        );
     }
     Ok(times.join(" "))
 }
@@ -82,7 +106,12 @@ struct ChildRegistry {
 impl ChildRegistry {
     fn new(children: usize, started: mpsc::UnboundedSender<u64>) -> Self {
         let mailboxes = (0..children).map(|_| Mutex::new(None)).collect();
-        Self { mailboxes, epoch: Instant::now(), crashed: AtomicU64::new(0), started }
+        Self {
+            mailboxes,
+            epoch: Instant::now(),
+            crashed: AtomicU64::new(0),
+            started,
+        }
     }
 
     fn now(&self) -> u64 {
@@ -90,21 +119,31 @@ impl ChildRegistry {
     }
 
     fn mailbox(&self, child: usize) -> Option<mpsc::Sender<u64>> {
-        self.mailboxes[child].lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.mailboxes[child]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Registers a starting child. This is the child's first statement.
     fn begin(&self, child: usize) -> mpsc::Receiver<u64> {
-        let since_crash = self.now().saturating_sub(self.crashed.load(Ordering::Relaxed));
+        let since_crash = self
+            .now()
+            .saturating_sub(self.crashed.load(Ordering::Relaxed));
         let (sender, receiver) = mpsc::channel(MAILBOX_CAPACITY);
-        *self.mailboxes[child].lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        *self.mailboxes[child]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(sender);
         // This fails only if the measurement has already ended.
         let _ = self.started.send(since_crash);
         receiver
     }
 
     /// Records the time and panics. This is the child's last statement.
-    #[expect(clippy::panic, reason = "the benchmark measures the recovery from this panic")]
+    #[expect(
+        clippy::panic,
+        reason = "the benchmark measures the recovery from this panic"
+    )]
     fn crash(&self) -> ! {
         self.crashed.store(self.now(), Ordering::Relaxed);
         panic!("on purpose");
@@ -114,17 +153,29 @@ impl ChildRegistry {
 fn start_supervised(registry: &Arc<ChildRegistry>) -> anyhow::Result<()> {
     let child = |n: usize| {
         let registry = Arc::clone(registry);
-        ChildSpec::worker(format!("bus-{n}"), move |context| supervised_child(n, Arc::clone(&registry), context))
+        ChildSpec::worker(format!("bus-{n}"), move |context| {
+            supervised_child(n, Arc::clone(&registry), context)
+        })
     };
     let children = (0..registry.mailboxes.len()).map(child).collect();
-    // A crash takes at least 10 us, so at most 100 occur within a period. The supervisor therefore never gives up.
-    let spec = SupervisorSpec { strategy: Strategy::OneForOne, intensity: 100, period: Duration::from_millis(1), children };
+    // A crash takes at least 10 us, so at most 100 occur within a period. The supervisor therefore
+    // never gives up.
+    let spec = SupervisorSpec {
+        strategy: Strategy::OneForOne,
+        intensity: 100,
+        period: Duration::from_millis(1),
+        children,
+    };
     let (_, root) = System::new("bench", spec)?;
     tokio::spawn(root.run(CancellationToken::new()));
     Ok(())
 }
 
-async fn supervised_child(n: usize, registry: Arc<ChildRegistry>, context: Context) -> Result<(), ChildError> {
+async fn supervised_child(
+    n: usize,
+    registry: Arc<ChildRegistry>,
+    context: Context,
+) -> Result<(), ChildError> {
     let mut mailbox = registry.begin(n);
     context.ready();
     tokio::select! {
@@ -141,7 +192,9 @@ async fn run_bare(registry: Arc<ChildRegistry>) {
         child_by_task.insert(tasks.spawn(bare_child(n, Arc::clone(&registry))).id(), n);
     }
     while let Some(Err(crash)) = tasks.join_next().await {
-        let Some(n) = child_by_task.remove(&crash.id()) else { return };
+        let Some(n) = child_by_task.remove(&crash.id()) else {
+            return;
+        };
         child_by_task.insert(tasks.spawn(bare_child(n, Arc::clone(&registry))).id(), n);
     }
 }
@@ -152,10 +205,20 @@ async fn bare_child(n: usize, registry: Arc<ChildRegistry>) {
     registry.crash()
 }
 
-/// Returns the resident memory of this process. Unlike the counter in `/proc/self/status`, the result is exact to the page.
+/// Returns the resident memory of this process. Unlike the counter in `/proc/self/status`, the
+/// result is exact to the page.
 fn resident_bytes() -> anyhow::Result<usize> {
-    let rollup = std::fs::read_to_string("/proc/self/smaps_rollup").context("/proc/self/smaps_rollup")?;
-    let line = rollup.lines().find_map(|line| line.strip_prefix("Rss:")).context("smaps_rollup has no Rss")?;
-    let kib: usize = line.trim().trim_end_matches("kB").trim().parse().context("Rss is not a number")?;
+    let rollup =
+        std::fs::read_to_string("/proc/self/smaps_rollup").context("/proc/self/smaps_rollup")?;
+    let line = rollup
+        .lines()
+        .find_map(|line| line.strip_prefix("Rss:"))
+        .context("smaps_rollup has no Rss")?;
+    let kib: usize = line
+        .trim()
+        .trim_end_matches("kB")
+        .trim()
+        .parse()
+        .context("Rss is not a number")?;
     Ok(kib * 1024)
 }

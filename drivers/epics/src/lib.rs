@@ -7,7 +7,8 @@
 //!   session.rs  the interface between a session and the node
 //! ```
 //!
-//! The driver's sockets are in `drivers/src/epics`, and those of the servers are in `node/outputs/src/epics`.
+//! The driver's sockets are in `drivers/src/epics`, and those of the servers are in
+//! `node/outputs/src/epics`.
 
 pub mod ca;
 mod meta;

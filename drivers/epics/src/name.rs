@@ -1,4 +1,5 @@
-//! Parses the names under which tags are served: `LK:cryo:oven:temp`, with an optional suffix and an optional field.
+//! Parses the names under which tags are served: `LK:cryo:oven:temp`, with an optional suffix and
+//! an optional field.
 
 use crate::meta::AlarmLimit;
 use labkeeper_model::TagPath;
@@ -38,7 +39,8 @@ pub struct PvName {
     pub is_long_text: bool,
 }
 
-/// Parses a name without its prefix. Tag names may contain dots, so the whole name is tried before its end is taken for a field.
+/// Parses a name without its prefix. Tag names may contain dots, so the whole name is tried before
+/// its end is taken for a field.
 pub fn parse(name: &str, exists: impl Fn(&TagPath, Role) -> bool) -> Option<PvName> {
     let find = |record: &str, field, is_long_text| {
         let mut parts = record.splitn(4, ':');
@@ -50,7 +52,12 @@ pub fn parse(name: &str, exists: impl Fn(&TagPath, Role) -> bool) -> Option<PvNa
             Some("STOP") => Role::Stop,
             Some(_) => return None,
         };
-        exists(&tag, role).then_some(PvName { tag, role, field, is_long_text })
+        exists(&tag, role).then_some(PvName {
+            tag,
+            role,
+            field,
+            is_long_text,
+        })
     };
     find(name, Field::Value, false).or_else(|| {
         let (record, field_name) = name.rsplit_once('.')?;
@@ -79,13 +86,37 @@ mod tests {
     #[test]
     fn whole_name_is_tried_before_a_field() {
         let found = |name| {
-            let name = parse(name, |tag, _| ["s/d/t", "s/d/t.EGU"].contains(&tag.as_str()))?;
-            Some((name.tag.to_string(), name.role, name.field, name.is_long_text))
+            let name = parse(name, |tag, _| {
+                ["s/d/t", "s/d/t.EGU"].contains(&tag.as_str())
+            })?;
+            Some((
+                name.tag.to_string(),
+                name.role,
+                name.field,
+                name.is_long_text,
+            ))
         };
-        assert_eq!(found("s:d:t.EGU"), Some(("s/d/t.EGU".into(), Role::Reading, Field::Value, false)));
-        assert_eq!(found("s:d:t:SP.EGU"), Some(("s/d/t".into(), Role::Setpoint, Field::Unit, false)));
-        assert_eq!(found("s:d:t:RESULT.$"), Some(("s/d/t".into(), Role::Result, Field::Value, true)));
-        for unknown in ["s:d", "s:d:x", "s:d:t:sp", "s:d:t.SCAN", "s:d:t:SP:SP", "s/d:t:", "s:d:t$"] {
+        assert_eq!(
+            found("s:d:t.EGU"),
+            Some(("s/d/t.EGU".into(), Role::Reading, Field::Value, false))
+        );
+        assert_eq!(
+            found("s:d:t:SP.EGU"),
+            Some(("s/d/t".into(), Role::Setpoint, Field::Unit, false))
+        );
+        assert_eq!(
+            found("s:d:t:RESULT.$"),
+            Some(("s/d/t".into(), Role::Result, Field::Value, true))
+        );
+        for unknown in [
+            "s:d",
+            "s:d:x",
+            "s:d:t:sp",
+            "s:d:t.SCAN",
+            "s:d:t:SP:SP",
+            "s/d:t:",
+            "s:d:t$",
+        ] {
             assert_eq!(found(unknown), None, "{unknown}");
         }
     }

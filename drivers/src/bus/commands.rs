@@ -1,18 +1,22 @@
-//! The work of a bus task other than polling: writes, heartbeats, single reads, and the handshake and claim of a device.
+//! The work of a bus task other than polling: writes, heartbeats, single reads, and the handshake
+//! and claim of a device.
 //!
 //! ```text
 //!   write: available? ─► read once? ─► connect, claim ─► caller still waiting? ─► driver: guard and frame ─► response
 //!   read:  available? ───────────────► connect, claim ──────────────────────────► driver ─► sample
 //! ```
 //!
-//! The decisions are made elsewhere. The scheduler decides whether a device is available. The driver calls the guard and interprets a
-//! refused claim.
+//! The decisions are made elsewhere. The scheduler decides whether a device is available. The
+//! driver calls the guard and interprets a refused claim.
 
 use super::queues::{ProbeJob, ReadJob, WriteJob, WriteReceipt};
 use super::task::BusLoop;
 use super::timer::now;
 use super::write_trace::{PendingWrite, WriteEntry, WriteStatus};
-use crate::driver::{ActionStep, Change, Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::driver::{
+    ActionStep, Change, Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading,
+    WriteError, WriteRequest,
+};
 use crate::send_permit::SendPermit;
 use labkeeper_model::{Name, Sample, Timestamp};
 use std::sync::Arc;
@@ -20,7 +24,12 @@ use std::time::{Duration, Instant};
 
 impl<D: Driver> BusLoop<D> {
     pub(super) async fn write(&mut self, job: WriteJob) {
-        let WriteJob { request, tag, permit, reply } = job;
+        let WriteJob {
+            request,
+            tag,
+            permit,
+            reply,
+        } = job;
         if request.step == Some(ActionStep::Resume) {
             self.poll_all_due().await;
         }
@@ -31,13 +40,17 @@ impl<D: Driver> BusLoop<D> {
         }
         let outcome = match ready {
             Err(reason) => Err(WriteError::NotSent(reason)),
-            Ok(()) => self.send(&request, tag, &permit, request.step.is_some()).await,
+            Ok(()) => {
+                self.send(&request, tag, &permit, request.step.is_some())
+                    .await
+            }
         };
         // Ignore the error: the caller may have given up while the frame was in flight.
         let _ = reply.send(outcome);
     }
 
-    /// Lets the driver handle one event, if it has asked for that and the device accepts writes. Only Python drivers have events.
+    /// Lets the driver handle one event, if it has asked for that and the device accepts writes.
+    /// Only Python drivers have events.
     pub(super) async fn serve_event(&mut self) {
         if !self.driver.take_event_request() {
             return;
@@ -55,11 +68,26 @@ impl<D: Driver> BusLoop<D> {
     pub(super) async fn send_heartbeat(&mut self, index: usize) {
         let heartbeat = &self.heartbeats[index];
         let (device, tag, name) = (heartbeat.device, heartbeat.tag, heartbeat.name.clone());
-        let next = heartbeat.next(self.shared.last_values.lock().last(device, tag).value.as_ref());
+        let next = heartbeat.next(
+            self.shared
+                .last_values
+                .lock()
+                .last(device, tag)
+                .value
+                .as_ref(),
+        );
         if let Some(value) = next {
             let request = self.shared.write_request(device, tag, value);
-            let permit = self.shared.write_permit((&self.devices[device].name, &name), &request, None, Box::new(|| Ok(())));
-            if permit.check() && self.prepare_write(device).await.is_ok() && self.send(&request, name, &permit, false).await.is_ok() {
+            let permit = self.shared.write_permit(
+                (&self.devices[device].name, &name),
+                &request,
+                None,
+                Box::new(|| Ok(())),
+            );
+            if permit.check()
+                && self.prepare_write(device).await.is_ok()
+                && self.send(&request, name, &permit, false).await.is_ok()
+            {
                 self.heartbeats[index].last = Some(request.value);
             }
         }
@@ -68,14 +96,18 @@ impl<D: Driver> BusLoop<D> {
 
     async fn prepare_write(&mut self, device: usize) -> Result<(), NotSentReason> {
         self.check_available(device)?;
-        if !self.shared.milestones.has_first_reading(&self.devices[device].name) {
+        if !self
+            .shared
+            .milestones
+            .has_first_reading(&self.devices[device].name)
+        {
             return Err(NotSentReason::NotReadYet);
         }
         Ok(self.prepare(device).await?)
     }
 
-    /// Sends one write and records it in the write trace. An interruption by a priority write ends this run of the bus, because the
-    /// driver is still busy.
+    /// Sends one write and records it in the write trace. An interruption by a priority write ends
+    /// this run of the bus, because the driver is still busy.
     pub(super) async fn send(
         &mut self,
         request: &WriteRequest,
@@ -88,7 +120,11 @@ impl<D: Driver> BusLoop<D> {
         let pending = self.begin_write_trace(device, Some(tag), permit);
         self.count_request(device);
         let (shared, timeout) = (Arc::clone(&self.shared), self.devices[device].timeout);
-        let report = |Change { device, tag, reading }: Change| {
+        let report = |Change {
+                          device,
+                          tag,
+                          reading,
+                      }: Change| {
             let (mut last_values, at) = (shared.last_values.lock(), now());
             last_values.store_pushed(device, tag, reading, at);
             last_values.report_pushed(device, &[tag], at);
@@ -107,16 +143,23 @@ impl<D: Driver> BusLoop<D> {
         };
         pending.end(WriteStatus::of(&outcome), self.shared.clock.boot_ns());
         if matches!(outcome, Ok(_) | Err(WriteError::MayHaveReached(_))) {
-            self.shared.last_values.lock().record_write(device, request.tag, &request.value);
+            self.shared
+                .last_values
+                .lock()
+                .record_write(device, request.tag, &request.value);
         }
         match &outcome {
             Ok(_) => self.command_done(device, None, started),
-            Err(WriteError::NotSent(NotSentReason::Driver(error)) | WriteError::MayHaveReached(error)) => {
+            Err(
+                WriteError::NotSent(NotSentReason::Driver(error))
+                | WriteError::MayHaveReached(error),
+            ) => {
                 self.command_done(device, Some(error), started);
             }
             Err(WriteError::Refused(error)) => {
                 self.command_done(device, Some(error), started);
-                // Another owner may have claimed the device. The next request claims it again, which detects that.
+                // Another owner may have claimed the device. The next request claims it again,
+                // which detects that.
                 self.devices[device].is_fence_claimed = false;
             }
             // No request reached the device.
@@ -124,23 +167,40 @@ impl<D: Driver> BusLoop<D> {
         }
         outcome.map(|delivery| {
             // An action with its own timeout is expected to take longer than the device's `effect`.
-            let tag = || self.shared.spec.devices.values().nth(device).and_then(|spec| spec.tags.values().nth(request.tag));
+            let tag = || {
+                self.shared
+                    .spec
+                    .devices
+                    .values()
+                    .nth(device)
+                    .and_then(|spec| spec.tags.values().nth(request.tag))
+            };
             if matches!(delivery, Delivery::Step(_))
-                && tag().is_some_and(|tag| tag.action.as_ref().is_some_and(|action| action.timeout.is_some()))
+                && tag().is_some_and(|tag| {
+                    tag.action
+                        .as_ref()
+                        .is_some_and(|action| action.timeout.is_some())
+                })
             {
                 self.shared.stats.lock().writes += 1;
             } else {
                 self.count_write(device, permit);
             }
-            WriteReceipt { at: self.shared.clock.now(), delivery }
+            WriteReceipt {
+                at: self.shared.clock.now(),
+                delivery,
+            }
         })
     }
 
-    /// Counts a confirmed write. Logs a warning if it took longer than the device's `effect`, which is the time that a takeover allows for
-    /// a write. Only the 1st, 2nd, 4th, 8th, ... occurrence is logged.
+    /// Counts a confirmed write. Logs a warning if it took longer than the device's `effect`, which
+    /// is the time that a takeover allows for a write. Only the 1st, 2nd, 4th, 8th, ... occurrence
+    /// is logged.
     fn count_write(&self, device: usize, permit: &SendPermit) {
         self.shared.stats.lock().writes += 1;
-        let elapsed = Duration::from_nanos(permit.sent_ns().map_or(0, |sent_ns| self.shared.clock.boot_ns().saturating_sub(sent_ns)));
+        let elapsed = Duration::from_nanos(permit.sent_ns().map_or(0, |sent_ns| {
+            self.shared.clock.boot_ns().saturating_sub(sent_ns)
+        }));
         let name = &self.devices[device].name;
         let effect_window = self.devices[device].effect_window;
         if elapsed > effect_window {
@@ -162,7 +222,12 @@ impl<D: Driver> BusLoop<D> {
         }
     }
 
-    fn begin_write_trace(&self, device: usize, tag: Option<Name>, permit: &Arc<SendPermit>) -> PendingWrite {
+    fn begin_write_trace(
+        &self,
+        device: usize,
+        tag: Option<Name>,
+        permit: &Arc<SendPermit>,
+    ) -> PendingWrite {
         let entry = WriteEntry {
             device: self.devices[device].name.clone(),
             tag,
@@ -173,18 +238,26 @@ impl<D: Driver> BusLoop<D> {
             acknowledged_boot_ns: None,
             status: WriteStatus::Unknown,
         };
-        PendingWrite::begin(Arc::clone(&self.shared.write_trace), Arc::clone(permit), entry)
+        PendingWrite::begin(
+            Arc::clone(&self.shared.write_trace),
+            Arc::clone(permit),
+            entry,
+        )
     }
 
-    /// Performs the handshake and the claim, if this connection still needs them, and checks that the device is online. Records a failure
-    /// in the samples, the scheduler and the statistics before returning it.
+    /// Performs the handshake and the claim, if this connection still needs them, and checks that
+    /// the device is online. Records a failure in the samples, the scheduler and the statistics
+    /// before returning it.
     pub(super) async fn ensure_device_ready(&mut self, device: usize) -> Result<(), DriverError> {
         let is_requested = self.driver.needs_handshake(device);
         if is_requested || !self.devices[device].is_handshake_done {
             let started = self.line_free_at();
             let permit = self.shared.lease_only_permit();
             // The repeated safe values of a dead device must not keep another one from starting.
-            let (scheduler, may_give_way) = (&self.scheduler, is_requested && !self.is_serving_priority_job);
+            let (scheduler, may_give_way) = (
+                &self.scheduler,
+                is_requested && !self.is_serving_priority_job,
+            );
             let outcome = tokio::select! {
                 biased;
                 outcome = self.driver.handshake(device, &permit) => outcome,
@@ -201,28 +274,47 @@ impl<D: Driver> BusLoop<D> {
         }
         if !self.devices[device].is_fence_claimed && self.driver.needs_claim(device) {
             let started = self.line_free_at();
-            self.claim(device).await.inspect_err(|error| self.on_device_failed(device, error, started))?;
+            self.claim(device)
+                .await
+                .inspect_err(|error| self.on_device_failed(device, error, started))?;
         }
         self.drain_pushed()?;
-        self.devices[device].offline.clone().map_or(Ok(()), Err).inspect_err(|error| self.on_device_failed(device, error, now()))
+        self.devices[device]
+            .offline
+            .clone()
+            .map_or(Ok(()), Err)
+            .inspect_err(|error| self.on_device_failed(device, error, now()))
     }
 
     async fn claim(&mut self, device: usize) -> Result<(), DriverError> {
         let permit = self.shared.lease_only_permit();
         let pending = self.begin_write_trace(device, None, &permit);
         self.count_request(device);
-        let outcome = cross_check(self.driver.claim(device, self.shared.options.epoch, &permit).await, &permit);
+        let outcome = cross_check(
+            self.driver
+                .claim(device, self.shared.options.epoch, &permit)
+                .await,
+            &permit,
+        );
         pending.end(WriteStatus::of(&outcome), self.shared.clock.boot_ns());
         match outcome {
             Ok(()) => {
                 self.devices[device].is_fence_claimed = true;
-                self.shared.milestones.mark_reached(&self.devices[device].name, |m| &mut m.claimed_at, self.shared.clock.now());
+                self.shared.milestones.mark_reached(
+                    &self.devices[device].name,
+                    |m| &mut m.claimed_at,
+                    self.shared.clock.now(),
+                );
                 Ok(())
             }
-            Err(WriteError::Refused(error) | WriteError::MayHaveReached(error) | WriteError::NotSent(NotSentReason::Driver(error))) => {
-                Err(error)
-            }
-            Err(WriteError::NotSent(reason)) => Err(DriverError::unreachable(format!("cannot claim the device: {reason}"))),
+            Err(
+                WriteError::Refused(error)
+                | WriteError::MayHaveReached(error)
+                | WriteError::NotSent(NotSentReason::Driver(error)),
+            ) => Err(error),
+            Err(WriteError::NotSent(reason)) => Err(DriverError::unreachable(format!(
+                "cannot claim the device: {reason}"
+            ))),
         }
     }
 
@@ -238,22 +330,34 @@ impl<D: Driver> BusLoop<D> {
             Ok(()) => self.read_tag(job.device, job.tag).await,
             Err(error) => Err(error),
         };
-        if let Some((sender, shortfall)) = job.shortfall.zip(self.driver.shortfall(job.device, job.tag)) {
+        if let Some((sender, shortfall)) = job
+            .shortfall
+            .zip(self.driver.shortfall(job.device, job.tag))
+        {
             drop(sender.send(shortfall));
         }
         // Ignore the error: if the caller has stopped waiting, the sink still has the sample.
         let _ = job.reply.send(outcome);
     }
 
-    /// Reads one tag. An ignored tag keeps its bad sample until a poll retries it, because its timeout would fail the whole device.
-    pub(super) async fn read_tag(&mut self, device: usize, tag: usize) -> Result<Sample, DriverError> {
+    /// Reads one tag. An ignored tag keeps its bad sample until a poll retries it, because its
+    /// timeout would fail the whole device.
+    pub(super) async fn read_tag(
+        &mut self,
+        device: usize,
+        tag: usize,
+    ) -> Result<Sample, DriverError> {
         if self.is_ignored(device, tag) {
             return Ok(self.shared.last_values.lock().last(device, tag));
         }
         self.request_tag(device, tag).await
     }
 
-    pub(super) async fn request_tag(&mut self, device: usize, tag: usize) -> Result<Sample, DriverError> {
+    pub(super) async fn request_tag(
+        &mut self,
+        device: usize,
+        tag: usize,
+    ) -> Result<Sample, DriverError> {
         let started = self.line_free_at();
         let request = self.driver.plan(device, &[tag]).pop();
         // A read that has overtaken a backlog does not have the newest pushed value.
@@ -262,17 +366,29 @@ impl<D: Driver> BusLoop<D> {
             let (response, time) = self.read_confirmed(device, &request).await;
             self.command_done(device, response.as_ref().err(), started);
             let mut last_values = self.shared.last_values.lock();
-            if let Some(refusal) = response.as_ref().err().filter(|error| error.device_responded()) {
+            if let Some(refusal) = response
+                .as_ref()
+                .err()
+                .filter(|error| error.device_responded())
+            {
                 last_values.report_failure(device, [tag], refusal);
             }
             last_values.report_readings(device, &request.tags, response?, time);
         } else {
-            self.shared.last_values.lock().report_pushed(device, &[tag], started);
+            self.shared
+                .last_values
+                .lock()
+                .report_pushed(device, &[tag], started);
         }
-        Ok(self.shared.last_values.lock().read_back(device, tag, is_behind || self.driver.is_settling(device, tag)))
+        Ok(self.shared.last_values.lock().read_back(
+            device,
+            tag,
+            is_behind || self.driver.is_settling(device, tag),
+        ))
     }
 
-    /// Performs one read request, and its confirmation if the driver needs one. Also returns when the response arrived.
+    /// Performs one read request, and its confirmation if the driver needs one. Also returns when
+    /// the response arrived.
     pub(super) async fn read_confirmed(
         &mut self,
         device: usize,
@@ -281,13 +397,17 @@ impl<D: Driver> BusLoop<D> {
         self.count_request(device);
         let mut response = self.driver.read(device, request).await;
         let time = self.shared.clock.now();
-        if response.as_ref().is_ok_and(|readings| self.needs_confirmation(device, readings)) {
+        if response
+            .as_ref()
+            .is_ok_and(|readings| self.needs_confirmation(device, readings))
+        {
             response = self.driver.confirm_reads(device).await.and(response);
         }
         (response, time)
     }
 
-    /// Runs a user's ad hoc query. Its outcome does not affect the health or the samples of the configured devices.
+    /// Runs a user's ad hoc query. Its outcome does not affect the health or the samples of the
+    /// configured devices.
     pub(super) async fn probe(&mut self, job: ProbeJob) {
         if job.reply.is_closed() {
             return;
@@ -303,11 +423,22 @@ impl<D: Driver> BusLoop<D> {
     /// Fails immediately if the device or the connection is down and in backoff.
     pub(super) fn check_available(&self, device: usize) -> Result<(), DriverError> {
         let at = now();
-        let Some(retry_at) = self.scheduler.unavailable_until(device, at) else { return Ok(()) };
+        let Some(retry_at) = self.scheduler.unavailable_until(device, at) else {
+            return Ok(());
+        };
         let name = &self.devices[device].name;
-        let last_error = self.shared.stats.lock().devices.get(name).and_then(|stats| stats.last_error.clone()).unwrap_or_default();
+        let last_error = self
+            .shared
+            .stats
+            .lock()
+            .devices
+            .get(name)
+            .and_then(|stats| stats.last_error.clone())
+            .unwrap_or_default();
         let wait = retry_at - at;
-        Err(DriverError::unreachable(format!("{name} is not responding and will be retried in {wait:.1?}; last error: {last_error}")))
+        Err(DriverError::unreachable(format!(
+            "{name} is not responding and will be retried in {wait:.1?}; last error: {last_error}"
+        )))
     }
 
     /// Ensures that there is a connection on which the device accepts requests from this owner.
@@ -317,12 +448,23 @@ impl<D: Driver> BusLoop<D> {
     }
 
     async fn ensure_connected(&mut self) -> Result<(), DriverError> {
-        if self.was_closed_idle() || !self.scheduler.is_up(now()) { self.connect().await } else { Ok(()) }
+        if self.was_closed_idle() || !self.scheduler.is_up(now()) {
+            self.connect().await
+        } else {
+            Ok(())
+        }
     }
 
-    pub(super) fn command_done(&mut self, device: usize, error: Option<&DriverError>, started: Instant) {
+    pub(super) fn command_done(
+        &mut self,
+        device: usize,
+        error: Option<&DriverError>,
+        started: Instant,
+    ) {
         match error {
-            Some(error) if !error.device_responded() => self.on_device_failed(device, error, started),
+            Some(error) if !error.device_responded() => {
+                self.on_device_failed(device, error, started)
+            }
             _ => {
                 self.scheduler.record_command_response(device, now());
                 match error {
@@ -334,16 +476,23 @@ impl<D: Driver> BusLoop<D> {
     }
 }
 
-/// Checks the driver's result against the send permit. If the frame was sent, it may have reached the device, whatever the driver reports.
-/// If the driver reports success and the permit shows no send, the driver bypassed the check.
+/// Checks the driver's result against the send permit. If the frame was sent, it may have reached
+/// the device, whatever the driver reports. If the driver reports success and the permit shows no
+/// send, the driver bypassed the check.
 fn cross_check<T>(outcome: Result<T, WriteError>, permit: &SendPermit) -> Result<T, WriteError> {
     match outcome {
         Err(WriteError::NotSent(reason)) if permit.was_sent() => {
-            Err(WriteError::MayHaveReached(DriverError::protocol(format!("the driver reported a sent frame as not sent: {reason}"))))
+            Err(WriteError::MayHaveReached(DriverError::protocol(format!(
+                "the driver reported a sent frame as not sent: {reason}"
+            ))))
         }
         Ok(_) if !permit.was_sent() => {
-            tracing::error!("a driver confirmed a write that its send permit does not show as sent");
-            Err(WriteError::MayHaveReached(DriverError::protocol("the driver sent the write without checking its send permit")))
+            tracing::error!(
+                "a driver confirmed a write that its send permit does not show as sent"
+            );
+            Err(WriteError::MayHaveReached(DriverError::protocol(
+                "the driver sent the write without checking its send permit",
+            )))
         }
         other => other,
     }

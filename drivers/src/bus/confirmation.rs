@@ -1,6 +1,8 @@
-//! Holds readings back until the driver has confirmed that their responses belonged to their requests.
+//! Holds readings back until the driver has confirmed that their responses belonged to their
+//! requests.
 //!
-//! A confirmation costs one request, so it usually covers a whole poll. It comes earlier in these cases:
+//! A confirmation costs one request, so it usually covers a whole poll. It comes earlier in these
+//! cases:
 //!
 //! | when | why |
 //! |---|---|
@@ -16,8 +18,9 @@ use crate::driver::{Driver, DriverError, Reading};
 use labkeeper_model::{BadReason, Quality, Timestamp};
 use std::time::{Duration, Instant};
 
-/// The age at which readings are confirmed although their poll has not ended. It is a tenth of an interlock's default `max_age`. An
-/// instrument that needs 50 ms for a query then spends a tenth of its time on confirmations.
+/// The age at which readings are confirmed although their poll has not ended. It is a tenth of an
+/// interlock's default `max_age`. An instrument that needs 50 ms for a query then spends a tenth of
+/// its time on confirmations.
 const HOLD_MAX: Duration = Duration::from_millis(500);
 
 /// The readings of one response that has not been confirmed yet.
@@ -31,41 +34,94 @@ pub(super) struct HeldResponse {
 }
 
 impl<D: Driver> BusLoop<D> {
-    /// Reports the readings of a poll's step, or holds them if they need a confirmation. Returns whether the confirmation is due.
-    pub(super) fn report_or_hold(&mut self, group: usize, step: usize, readings: Vec<Reading>) -> bool {
+    /// Reports the readings of a poll's step, or holds them if they need a confirmation. Returns
+    /// whether the confirmation is due.
+    pub(super) fn report_or_hold(
+        &mut self,
+        group: usize,
+        step: usize,
+        readings: Vec<Reading>,
+    ) -> bool {
         let (device, time) = (self.groups[group].device, self.shared.clock.now());
-        let Some(request) = self.groups[group].request(step) else { return false };
-        let is_undecodable = readings.iter().any(|reading| matches!(reading, Reading::Bad(BadReason::Protocol, _)));
+        let Some(request) = self.groups[group].request(step) else {
+            return false;
+        };
+        let is_undecodable = readings
+            .iter()
+            .any(|reading| matches!(reading, Reading::Bad(BadReason::Protocol, _)));
         if self.needs_confirmation(device, &readings) {
-            self.held.push(HeldResponse { device, tags: request.tags.clone(), readings, time, received_at: now() });
+            self.held.push(HeldResponse {
+                device,
+                tags: request.tags.clone(),
+                readings,
+                time,
+                received_at: now(),
+            });
         } else {
-            self.shared.last_values.lock().report_readings(device, &request.tags, readings, time);
+            self.shared
+                .last_values
+                .lock()
+                .report_readings(device, &request.tags, readings, time);
         }
-        self.held.first().is_some_and(|oldest| is_undecodable || now().saturating_duration_since(oldest.received_at) >= HOLD_MAX)
+        self.held.first().is_some_and(|oldest| {
+            is_undecodable || now().saturating_duration_since(oldest.received_at) >= HOLD_MAX
+        })
     }
 
-    /// Returns whether the readings of a response count only after a confirmation. A response without any value needs none.
+    /// Returns whether the readings of a response count only after a confirmation. A response
+    /// without any value needs none.
     pub(super) fn needs_confirmation(&self, device: usize, readings: &[Reading]) -> bool {
-        self.driver.needs_confirmation(device) && readings.iter().any(|reading| !matches!(reading, Reading::Bad(..)))
+        self.driver.needs_confirmation(device)
+            && readings
+                .iter()
+                .any(|reading| !matches!(reading, Reading::Bad(..)))
     }
 
     /// Returns whether the held readings must be confirmed before this step of a poll.
     pub(super) fn must_confirm_before(&self, group: usize, step: usize) -> bool {
-        let (Some(oldest), poll_group) = (self.held.first(), &self.groups[group]) else { return false };
-        let has_failed = |tag: &usize| {
-            let quality = self.shared.last_values.lock().last(poll_group.device, *tag).quality;
-            matches!(quality, Quality::Bad(BadReason::Protocol | BadReason::Timeout | BadReason::DeviceError))
+        let (Some(oldest), poll_group) = (self.held.first(), &self.groups[group]) else {
+            return false;
         };
-        oldest.device != poll_group.device || poll_group.request(step).is_some_and(|request| request.tags.iter().any(has_failed))
+        let has_failed = |tag: &usize| {
+            let quality = self
+                .shared
+                .last_values
+                .lock()
+                .last(poll_group.device, *tag)
+                .quality;
+            matches!(
+                quality,
+                Quality::Bad(BadReason::Protocol | BadReason::Timeout | BadReason::DeviceError)
+            )
+        };
+        oldest.device != poll_group.device
+            || poll_group
+                .request(step)
+                .is_some_and(|request| request.tags.iter().any(has_failed))
     }
 
-    /// Confirms and reports the held readings, if there are any. A failure discards them, and is recorded as a failure of their device.
+    /// Confirms and reports the held readings, if there are any. A failure discards them, and is
+    /// recorded as a failure of their device.
     pub(super) async fn confirm_held(&mut self) -> Result<(), DriverError> {
-        let Some(device) = self.held.first().map(|oldest| oldest.device) else { return Ok(()) };
+        let Some(device) = self.held.first().map(|oldest| oldest.device) else {
+            return Ok(());
+        };
         let started = self.line_free_at();
-        self.driver.confirm_reads(device).await.inspect_err(|error| self.on_device_failed(device, error, started))?;
-        for HeldResponse { tags, readings, time, .. } in std::mem::take(&mut self.held) {
-            self.shared.last_values.lock().report_readings(device, &tags, readings, time);
+        self.driver
+            .confirm_reads(device)
+            .await
+            .inspect_err(|error| self.on_device_failed(device, error, started))?;
+        for HeldResponse {
+            tags,
+            readings,
+            time,
+            ..
+        } in std::mem::take(&mut self.held)
+        {
+            self.shared
+                .last_values
+                .lock()
+                .report_readings(device, &tags, readings, time);
         }
         Ok(())
     }

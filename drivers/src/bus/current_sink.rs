@@ -1,4 +1,5 @@
-//! Discards the samples of devices whose configuration is out of date. They could appear under a tag that now has another unit or source.
+//! Discards the samples of devices whose configuration is out of date. They could appear under a
+//! tag that now has another unit or source.
 
 use super::SampleSink;
 use crate::array::Array;
@@ -27,7 +28,10 @@ impl SampleSink for CurrentSink {
         if self.recorded_tag == Some(index) {
             return self.recorded_sample(device, tag, index, sample);
         }
-        if let Some((_, taken_at)) = self.block_reading.filter(|(block_index, _)| *block_index == index) {
+        if let Some((_, taken_at)) = self
+            .block_reading
+            .filter(|(block_index, _)| *block_index == index)
+        {
             return self.block_sample(device, tag, index, sample, taken_at);
         }
         if !self.retired.contains(device) {
@@ -35,14 +39,31 @@ impl SampleSink for CurrentSink {
         }
     }
 
-    fn block_sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample, taken_at: Moment) {
+    fn block_sample(
+        &self,
+        device: &Name,
+        tag: &Name,
+        index: usize,
+        sample: Sample,
+        taken_at: Moment,
+    ) {
         if !self.retired.contains(device) {
             self.sink.block_sample(device, tag, index, sample, taken_at);
         }
     }
 
-    fn overtaken(&self, device: &Name, tag: &Name, change: &Sample, polled: Option<&Value>, is_reported: bool) -> bool {
-        !self.retired.contains(device) && self.sink.overtaken(device, tag, change, polled, is_reported)
+    fn overtaken(
+        &self,
+        device: &Name,
+        tag: &Name,
+        change: &Sample,
+        polled: Option<&Value>,
+        is_reported: bool,
+    ) -> bool {
+        !self.retired.contains(device)
+            && self
+                .sink
+                .overtaken(device, tag, change, polled, is_reported)
     }
 
     fn recorded_sample(&self, device: &Name, tag: &Name, index: usize, sample: Sample) {

@@ -1,4 +1,5 @@
-//! The planned end of a bus: it either shuts down, or is replaced by a bus with a new configuration. Both happen between two requests.
+//! The planned end of a bus: it either shuts down, or is replaced by a bus with a new
+//! configuration. Both happen between two requests.
 //!
 //! ```text
 //!   shut_down ──────► waiting priority jobs ─► Driver::shut_down
@@ -6,7 +7,8 @@
 //!                 └─► KeptBus ─► BusFactory::task_after ─► Driver::inherit: the new bus continues on the same connection
 //! ```
 //!
-//! A device remains unless it has been retired. The caller limits all waits, and drops the task when its lease ends.
+//! A device remains unless it has been retired. The caller limits all waits, and drops the task
+//! when its lease ends.
 
 use super::handle::{BusHandle, BusShared};
 use super::task::BusLoop;
@@ -22,7 +24,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// The old and the new index of each device that has the same configuration on a bus and on its replacement.
+/// The old and the new index of each device that has the same configuration on a bus and on its
+/// replacement.
 pub type UnchangedDevices = BTreeMap<usize, usize>;
 
 /// The connection and the state of a replaced bus. Dropping it resets the connection.
@@ -55,18 +58,21 @@ impl Ending {
 }
 
 impl BusHandle {
-    /// Discards a device's further samples, because its configuration is out of date. It still accepts writes, so that its actions can stop.
+    /// Discards a device's further samples, because its configuration is out of date. It still
+    /// accepts writes, so that its actions can stop.
     pub fn retire(&self, device: &Name) {
         if let Some(index) = self.shared.position(device.as_str()) {
             self.shared.last_values.lock().retire(index);
         }
     }
 
-    /// Ends the bus and closes its connection in order. The future waits for that, for at most `within`. It returns whether the driver
-    /// has sent something during its shutdown that may still change a device.
+    /// Ends the bus and closes its connection in order. The future waits for that, for at most
+    /// `within`. It returns whether the driver has sent something during its shutdown that may
+    /// still change a device.
     pub fn shut_down(&self, within: Duration) -> impl Future<Output = bool> + use<> {
         let (permit, (done, ended)) = (self.shared.lease_only_permit(), oneshot::channel());
-        self.shared.end(EndRequest::ShutDown(Arc::clone(&permit), done));
+        self.shared
+            .end(EndRequest::ShutDown(Arc::clone(&permit), done));
         async move {
             let _ = timeout(within, ended).await;
             permit.abandon();
@@ -74,12 +80,20 @@ impl BusHandle {
         }
     }
 
-    /// Ends the bus in favour of `next`, which has not started and has the same driver, address, session and epoch. The future returns
-    /// the connection after the current request, or `None` if the bus is not running.
+    /// Ends the bus in favour of `next`, which has not started and has the same driver, address,
+    /// session and epoch. The future returns the connection after the current request, or `None` if
+    /// the bus is not running.
     pub fn replace_with(&self, next: &Self) -> impl Future<Output = Option<KeptBus>> + use<> {
         let (old, new) = (&self.shared, &next.shared);
-        let remaining = old.spec.devices.keys().enumerate().filter(|(index, _)| !old.last_values.lock().is_retired(*index));
-        let unchanged: UnchangedDevices = remaining.filter_map(|(index, name)| Some((index, new.position(name.as_str())?))).collect();
+        let remaining = old
+            .spec
+            .devices
+            .keys()
+            .enumerate()
+            .filter(|(index, _)| !old.last_values.lock().is_retired(*index));
+        let unchanged: UnchangedDevices = remaining
+            .filter_map(|(index, name)| Some((index, new.position(name.as_str())?)))
+            .collect();
         new.copy_status(old, &unchanged);
         old.queues.move_jobs(&new.queues, &unchanged);
         let _ = old.ending.successor.set((Arc::clone(new), unchanged));
@@ -92,8 +106,19 @@ impl BusHandle {
     /// Returns the handle of the bus that serves a device now.
     pub(super) fn serving(&self, device: &str) -> Self {
         let mut handle = self.clone();
-        if let Some(index) = self.shared.ending.successor.get().and_then(|_| self.shared.position(device)) {
-            handle.shared = Arc::clone(self.shared.later_places(index).last().map_or(&self.shared, |(bus, _)| bus));
+        if let Some(index) = self
+            .shared
+            .ending
+            .successor
+            .get()
+            .and_then(|_| self.shared.position(device))
+        {
+            handle.shared = Arc::clone(
+                self.shared
+                    .later_places(index)
+                    .last()
+                    .map_or(&self.shared, |(bus, _)| bus),
+            );
         }
         handle
     }
@@ -101,12 +126,17 @@ impl BusHandle {
 
 impl BusShared {
     fn position(&self, device: &str) -> Option<usize> {
-        self.spec.devices.keys().position(|name| name.as_str() == device)
+        self.spec
+            .devices
+            .keys()
+            .position(|name| name.as_str() == device)
     }
 
     /// Iterates over the buses that a device has been passed to, with its index on each.
     fn later_places(&self, device: usize) -> impl Iterator<Item = (&Arc<Self>, usize)> {
-        std::iter::successors(self.next_place(device), |&(bus, index)| bus.next_place(index))
+        std::iter::successors(self.next_place(device), |&(bus, index)| {
+            bus.next_place(index)
+        })
     }
 
     fn next_place(&self, device: usize) -> Option<(&Arc<Self>, usize)> {
@@ -115,7 +145,10 @@ impl BusShared {
     }
 
     fn is_replaced_by(&self, other: &Arc<Self>) -> bool {
-        self.ending.successor.get().is_some_and(|(next, _)| Arc::ptr_eq(next, other) || next.is_replaced_by(other))
+        self.ending
+            .successor
+            .get()
+            .is_some_and(|(next, _)| Arc::ptr_eq(next, other) || next.is_replaced_by(other))
     }
 
     /// Moves the priority jobs to the replacing bus, if there is one.
@@ -138,7 +171,11 @@ impl BusShared {
     fn copy_status(&self, old: &Self, unchanged: &UnchangedDevices) {
         let mut stats = old.stats.lock().clone();
         let old_devices = std::mem::replace(&mut stats.devices, self.stats.lock().devices.clone());
-        for (_, (name, device)) in old_devices.into_iter().enumerate().filter(|(index, _)| unchanged.contains_key(index)) {
+        for (_, (name, device)) in old_devices
+            .into_iter()
+            .enumerate()
+            .filter(|(index, _)| unchanged.contains_key(index))
+        {
             self.milestones.copy(&old.milestones, &name);
             stats.devices.insert(name, device);
         }
@@ -152,7 +189,9 @@ impl BusShared {
 impl<D: Driver + 'static> BusLoop<D> {
     /// Performs the end that was requested, if any.
     pub(super) async fn finish(mut self) {
-        let Some(request) = self.shared.ending.request.lock().take() else { return };
+        let Some(request) = self.shared.ending.request.lock().take() else {
+            return;
+        };
         // Failures have already been reported for the devices.
         drop(self.confirm_held().await);
         match request {
@@ -174,12 +213,27 @@ impl<D: Driver + 'static> BusLoop<D> {
         }
     }
 
-    /// Continues the work of a replaced bus. An unchanged device keeps its schedule and health, and gets no new handshake or claim.
+    /// Continues the work of a replaced bus. An unchanged device keeps its schedule and health, and
+    /// gets no new handshake or claim.
     pub(super) async fn inherit(&mut self, kept: KeptBus) {
-        let Some(mut old) = kept.0.into_inner().downcast::<Self>().ok().filter(|old| old.shared.is_replaced_by(&self.shared)) else {
+        let Some(mut old) = kept
+            .0
+            .into_inner()
+            .downcast::<Self>()
+            .ok()
+            .filter(|old| old.shared.is_replaced_by(&self.shared))
+        else {
             return;
         };
-        let new_index = |index| Some((index, old.shared.later_places(index).find(|(bus, _)| Arc::ptr_eq(bus, &self.shared))?.1));
+        let new_index = |index| {
+            Some((
+                index,
+                old.shared
+                    .later_places(index)
+                    .find(|(bus, _)| Arc::ptr_eq(bus, &self.shared))?
+                    .1,
+            ))
+        };
         let unchanged: UnchangedDevices = (0..old.devices.len()).filter_map(new_index).collect();
         self.shared.copy_status(&old.shared, &unchanged);
         for (&from, &to) in &unchanged {
@@ -188,12 +242,25 @@ impl<D: Driver + 'static> BusLoop<D> {
                 std::mem::swap(&mut self.groups[group], &mut old.groups[old_group]);
                 self.groups[group].device = to;
             }
-            let heartbeat = self.heartbeats.iter_mut().find(|heartbeat| heartbeat.device == to);
-            if let Some((new, old)) = heartbeat.zip(old.heartbeats.iter().find(|heartbeat| heartbeat.device == from)) {
+            let heartbeat = self
+                .heartbeats
+                .iter_mut()
+                .find(|heartbeat| heartbeat.device == to);
+            if let Some((new, old)) = heartbeat.zip(
+                old.heartbeats
+                    .iter()
+                    .find(|heartbeat| heartbeat.device == from),
+            ) {
                 (new.due, new.last) = (old.due, old.last.clone());
             }
         }
-        self.shared.queues.adopt_measure_jobs(old.measurement.take().map(|measurement| measurement.jobs).unwrap_or_default(), &unchanged);
+        self.shared.queues.adopt_measure_jobs(
+            old.measurement
+                .take()
+                .map(|measurement| measurement.jobs)
+                .unwrap_or_default(),
+            &unchanged,
+        );
         match self.driver.inherit(&mut old.driver, &unchanged).await {
             Ok(()) if self.driver.is_connected() => {
                 self.scheduler.inherit_link(&mut old.scheduler);
@@ -202,7 +269,9 @@ impl<D: Driver + 'static> BusLoop<D> {
             }
             // The next request connects.
             Ok(()) => {}
-            Err(error) => tracing::warn!(address = self.shared.spec.address, %error, "a connection was lost during a configuration change"),
+            Err(error) => {
+                tracing::warn!(address = self.shared.spec.address, %error, "a connection was lost during a configuration change")
+            }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The write guard. The bus builds the permit of every write of a tag here, so no caller can leave out a check.
+//! The write guard. The bus builds the permit of every write of a tag here, so no caller can leave
+//! out a check.
 //!
 //! | write | lease | epoch, holds, interlocks, the caller's condition | deadline |
 //! |---|---|---|---|
@@ -9,8 +10,9 @@
 //! | an `@on` method | each send | its start; holds and interlocks also each setter that it calls | none |
 //! | the cleanup of an action or a long setter | each send | none | none |
 //!
-//! A refused send closes the link, and the cleanup could then not stop a motion. That is why a later step is checked only at its start.
-//! The setters that a driver's own code calls are always checked, by the same [`WriteRules`].
+//! A refused send closes the link, and the cleanup could then not stop a motion. That is why a
+//! later step is checked only at its start. The setters that a driver's own code calls are always
+//! checked, by the same [`WriteRules`].
 
 use super::handle::BusShared;
 use super::options::BusOptions;
@@ -19,7 +21,8 @@ use crate::send_permit::{SendPermit, WriteGuard};
 use labkeeper_model::{LogIndex, Name, Timestamp, Value};
 use std::sync::Arc;
 
-/// The owner's conditions for writes, other than its lease. No method may block. The defaults allow everything.
+/// The owner's conditions for writes, other than its lease. No method may block. The defaults allow
+/// everything.
 pub trait WriteRules: Send + Sync {
     /// Checks that this node still owns the devices under the epoch of the bus.
     ///
@@ -46,7 +49,13 @@ pub trait WriteRules: Send + Sync {
     ///
     /// # Errors
     /// Returns the reason why that work must not write the value.
-    fn check_not_overtaken(&self, _device: &Name, _tag: &Name, _value: &Value, _began: LogIndex) -> Result<(), String> {
+    fn check_not_overtaken(
+        &self,
+        _device: &Name,
+        _tag: &Name,
+        _value: &Value,
+        _began: LogIndex,
+    ) -> Result<(), String> {
         Ok(())
     }
 
@@ -64,14 +73,16 @@ impl WriteRules for NoRules {}
 /// The reason why a device must not receive a write whose tag is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Restriction {
-    /// One of its interlocks has no verdict yet. This ends within the interlock's `max_age` after a takeover.
+    /// One of its interlocks has no verdict yet. This ends within the interlock's `max_age` after a
+    /// takeover.
     Undecided,
     /// One of its tags is forced or held. Holds a description.
     Protected(String),
 }
 
 impl BusOptions {
-    /// Checks the epoch and the lease. The lease comes last, because the check of the epoch can wait for a lock.
+    /// Checks the epoch and the lease. The lease comes last, because the check of the epoch can
+    /// wait for a lock.
     pub(crate) fn check_control(&self) -> Result<(), String> {
         let ownership = self.rules.check_owner();
         (self.lease_check)()?;
@@ -83,10 +94,14 @@ impl BusShared {
     /// Returns the permit for a frame that writes no tag, such as a handshake or a claim.
     pub(super) fn lease_only_permit(&self) -> Arc<SendPermit> {
         let lease_check = Arc::clone(&self.options.lease_check);
-        Arc::new(SendPermit::new(Box::new(move || lease_check()), Arc::clone(&self.clock)))
+        Arc::new(SendPermit::new(
+            Box::new(move || lease_check()),
+            Arc::clone(&self.clock),
+        ))
     }
 
-    /// Returns the permit for a write of a tag. `condition` is the caller's own, such as that its command is still open.
+    /// Returns the permit for a write of a tag. `condition` is the caller's own, such as that its
+    /// command is still open.
     pub(super) fn write_permit(
         &self,
         (device, tag): (&Name, &Name),
@@ -94,8 +109,17 @@ impl BusShared {
         deadline: Option<Timestamp>,
         condition: WriteGuard,
     ) -> Arc<SendPermit> {
-        let own_timeout = self.spec.devices.get(device).and_then(|spec| spec.tags.get(tag)?.action.as_ref()?.timeout);
-        let (rules, device, tag, value) = (Arc::clone(&self.options.rules), device.clone(), tag.clone(), request.value.clone());
+        let own_timeout = self
+            .spec
+            .devices
+            .get(device)
+            .and_then(|spec| spec.tags.get(tag)?.action.as_ref()?.timeout);
+        let (rules, device, tag, value) = (
+            Arc::clone(&self.options.rules),
+            device.clone(),
+            tag.clone(),
+            request.value.clone(),
+        );
         let rules: WriteGuard = Box::new(move || {
             rules.check_owner()?;
             rules.check_tag(&device, &tag, &value)?;
@@ -104,10 +128,13 @@ impl BusShared {
         let lease_check = Arc::clone(&self.options.lease_check);
         let permit = SendPermit::new(Box::new(move || lease_check()), Arc::clone(&self.clock));
         Arc::new(match request.step {
-            Some(ActionStep::Start(_)) if own_timeout.is_some() => permit.for_each_send(Some(rules), None).for_start(None, deadline),
+            Some(ActionStep::Start(_)) if own_timeout.is_some() => permit
+                .for_each_send(Some(rules), None)
+                .for_start(None, deadline),
             None | Some(ActionStep::Start(_)) => permit.for_each_send(Some(rules), deadline),
             Some(ActionStep::Resume) => permit.for_start(Some(rules), None),
-            // A new configuration may have ended the command or the epoch. The device is released only after its bus has ended (A15).
+            // A new configuration may have ended the command or the epoch. The device is released
+            // only after its bus has ended (A15).
             Some(ActionStep::Stop) => permit,
         })
     }

@@ -1,7 +1,9 @@
-//! The public handle of a bus, which queues commands and reads statistics. The bus task executes the commands.
+//! The public handle of a bus, which queues commands and reads statistics. The bus task executes
+//! the commands.
 //!
-//! A command that cannot be queued is refused immediately. A command whose caller has stopped waiting is not executed. A handle outlives
-//! the bus task: commands are refused during a restart, and accepted again after it.
+//! A command that cannot be queued is refused immediately. A command whose caller has stopped
+//! waiting is not executed. A handle outlives the bus task: commands are refused during a restart,
+//! and accepted again after it.
 
 use super::ending::Ending;
 use super::factory::BusFactory;
@@ -11,12 +13,17 @@ use super::milestones::{MilestoneTracker, Milestones};
 use super::options::BusOptions;
 use super::priority::{PriorityJob, PriorityLane};
 use super::quality::ValueStatus;
-use super::queues::{CommandQueues, EnqueueError, ProbeJob, QUEUE_LEN, ReadJob, WriteJob, WriteReceipt};
+use super::queues::{
+    CommandQueues, EnqueueError, ProbeJob, QUEUE_LEN, ReadJob, WriteJob, WriteReceipt,
+};
 use super::stats::{BusStats, DeviceStats, QueueStats};
 use super::write_trace::{WriteEntry, WriteTrace};
 use super::{BusSpec, SampleSink};
 use crate::clock::Clock;
-use crate::driver::{ActionStep, Driver, DriverError, NotSentReason, Shortfall, TransientCause, WriteError, WriteRequest};
+use crate::driver::{
+    ActionStep, Driver, DriverError, NotSentReason, Shortfall, TransientCause, WriteError,
+    WriteRequest,
+};
 use crate::send_permit::{SendPermit, WriteGuard};
 use futures::FutureExt as _;
 use labkeeper_model::site::TagSpec;
@@ -31,10 +38,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// How long a priority job waits at a bus that nothing serves. The owner starts a run for it within a tenth of a second, unless the bus was
-/// stopped permanently.
+/// How long a priority job waits at a bus that nothing serves. The owner starts a run for it within
+/// a tenth of a second, unless the bus was stopped permanently.
 const UNSERVED_MAX: Duration = Duration::from_secs(3);
-/// How many requests of commands may be in a device's queues. That keeps the bus busy, and leaves most of each queue to other callers.
+/// How many requests of commands may be in a device's queues. That keeps the bus busy, and leaves
+/// most of each queue to other callers.
 const TURNS_MAX: usize = QUEUE_LEN / 4;
 /// The pause before a readback is queued again. A typical device takes that long for one request.
 const QUEUE_RETRY_DELAY: Duration = Duration::from_millis(10);
@@ -56,8 +64,8 @@ pub(super) struct BusShared {
     pub(super) write_trace: Arc<WriteTrace>,
     /// The number of consecutive runs that a driver fault ended before all devices had been read.
     pub(super) faults: Mutex<u32>,
-    /// The sequence number of the next write. It starts at the current time in microseconds, because the same bus may be opened more than
-    /// once in one epoch.
+    /// The sequence number of the next write. It starts at the current time in microseconds,
+    /// because the same bus may be opened more than once in one epoch.
     next_write_id: AtomicU64,
 }
 
@@ -68,18 +76,30 @@ impl BusShared {
             device,
             tag,
             value,
-            id: format!("{}-{}", self.options.epoch, self.next_write_id.fetch_add(1, Ordering::Relaxed)),
+            id: format!(
+                "{}-{}",
+                self.options.epoch,
+                self.next_write_id.fetch_add(1, Ordering::Relaxed)
+            ),
             step: None,
         }
     }
 
-    /// Checks whether this node may connect. If a device serves only its newest connection, connecting to it disconnects the current owner.
-    /// Connecting then needs the lease check, like a write, because a process that was frozen notices the closed connection before it
-    /// learns that its lease has ended. MQTT is exempt, because a node without a lease uses a separate client id.
+    /// Checks whether this node may connect. If a device serves only its newest connection,
+    /// connecting to it disconnects the current owner. Connecting then needs the lease check, like
+    /// a write, because a process that was frozen notices the closed connection before it learns
+    /// that its lease has ended. MQTT is exempt, because a node without a lease uses a separate
+    /// client id.
     pub(super) fn may_connect(&self) -> Result<(), String> {
-        let evicts_owner =
-            |device: &DeviceSpec| device.fencing == Fencing::SingleConnection && !crate::capabilities(device).allows_other_connections;
-        if self.spec.devices.values().any(evicts_owner) { (self.options.lease_check)() } else { Ok(()) }
+        let evicts_owner = |device: &DeviceSpec| {
+            device.fencing == Fencing::SingleConnection
+                && !crate::capabilities(device).allows_other_connections
+        };
+        if self.spec.devices.values().any(evicts_owner) {
+            (self.options.lease_check)()
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -97,7 +117,9 @@ impl AbandonOnDrop {
     /// Returns the error of a write whose bus has stopped.
     fn stopped_error(&self) -> WriteError {
         if self.0.was_sent() {
-            WriteError::MayHaveReached(DriverError::unreachable("the bus was stopped before the device responded"))
+            WriteError::MayHaveReached(DriverError::unreachable(
+                "the bus was stopped before the device responded",
+            ))
         } else {
             WriteError::NotSent(NotSentReason::Stopped)
         }
@@ -120,15 +142,29 @@ impl BusHandle {
         sink: Arc<dyn SampleSink>,
         clock: Arc<dyn Clock>,
     ) -> (Self, BusFactory) {
-        let stats = |poll| DeviceStats { poll_interval_effective: poll, ..DeviceStats::default() };
-        let devices = spec.devices.iter().map(|(name, device)| (name.clone(), stats(device.poll))).collect();
+        let stats = |poll| DeviceStats {
+            poll_interval_effective: poll,
+            ..DeviceStats::default()
+        };
+        let devices = spec
+            .devices
+            .iter()
+            .map(|(name, device)| (name.clone(), stats(device.poll)))
+            .collect();
         let shared = Arc::new(BusShared {
             queues: CommandQueues::new(spec.devices.len()),
-            turns: spec.devices.keys().map(|name| (name.clone(), Arc::new(Semaphore::new(TURNS_MAX)))).collect(),
+            turns: spec
+                .devices
+                .keys()
+                .map(|name| (name.clone(), Arc::new(Semaphore::new(TURNS_MAX))))
+                .collect(),
             priority: PriorityLane::default(),
             ending: Ending::default(),
             last_values: Mutex::new(LastValues::new(&spec, sink, Arc::clone(&clock))),
-            stats: Mutex::new(BusStats { devices, ..BusStats::default() }),
+            stats: Mutex::new(BusStats {
+                devices,
+                ..BusStats::default()
+            }),
             milestones: MilestoneTracker::new(spec.devices.keys().cloned()),
             write_trace: Arc::default(),
             faults: Mutex::new(0),
@@ -138,7 +174,13 @@ impl BusHandle {
             clock,
         });
         let factory = BusFactory::new(driver, Arc::clone(&shared));
-        (Self { shared, deadline: None }, factory)
+        (
+            Self {
+                shared,
+                deadline: None,
+            },
+            factory,
+        )
     }
 
     /// Creates a bus and runs it on the current runtime, without supervision.
@@ -151,13 +193,19 @@ impl BusHandle {
         cancel: CancellationToken,
     ) -> (Self, JoinHandle<()>) {
         let (handle, factory) = Self::open(spec, options, sink, clock);
-        (handle, tokio::spawn(factory.task(Arc::new(|| ())).run(cancel).map(drop)))
+        (
+            handle,
+            tokio::spawn(factory.task(Arc::new(|| ())).run(cancel).map(drop)),
+        )
     }
 
     /// Returns a handle whose writes do not start after `deadline`.
     #[must_use]
     pub fn with_deadline(&self, deadline: Option<Timestamp>) -> Self {
-        Self { deadline, ..self.clone() }
+        Self {
+            deadline,
+            ..self.clone()
+        }
     }
 
     /// Returns the configuration of the bus.
@@ -166,9 +214,10 @@ impl BusHandle {
         &self.shared.spec
     }
 
-    /// Writes one tag, with priority over polls. `guard` is called synchronously after the lease check, immediately before the frame is
-    /// passed to a writable socket. If it refuses, nothing is sent. If the socket does not accept the frame, `guard` is called again before
-    /// the next attempt. If the caller stops waiting before the frame is sent, it is never sent.
+    /// Writes one tag, with priority over polls. `guard` is called synchronously after the lease
+    /// check, immediately before the frame is passed to a writable socket. If it refuses, nothing
+    /// is sent. If the socket does not accept the frame, `guard` is called again before the next
+    /// attempt. If the caller stops waiting before the frame is sent, it is never sent.
     ///
     /// # Errors
     /// Returns a [`WriteError`], which states whether the write may have taken effect.
@@ -195,7 +244,8 @@ impl BusHandle {
         guard: impl Fn() -> Result<(), String> + Send + 'static,
     ) -> Result<WriteReceipt, WriteError> {
         let bus = self.serving(device.as_str());
-        let (job, response, abandon_on_drop) = bus.write_job(device, tag, value, step, Box::new(guard))?;
+        let (job, response, abandon_on_drop) =
+            bus.write_job(device, tag, value, step, Box::new(guard))?;
         match bus.shared.queues.push_write(job) {
             Err(EnqueueError::Full) => {
                 bus.update_queue_stats(device, |queues| queues.writes_refused += 1);
@@ -204,11 +254,14 @@ impl BusHandle {
             Err(EnqueueError::Closed) => return Err(WriteError::NotSent(NotSentReason::Stopped)),
             Ok(()) => {}
         }
-        response.await.unwrap_or_else(|_| Err(abandon_on_drop.stopped_error()))
+        response
+            .await
+            .unwrap_or_else(|_| Err(abandon_on_drop.stopped_error()))
     }
 
-    /// Like [`Self::write_step`], but in the priority lane, which is for safe values and stops. The write overtakes all commands and polls,
-    /// ignores the device's backoff, and needs no first reading. The lane has no limit, so keep at most one write for each tag in flight.
+    /// Like [`Self::write_step`], but in the priority lane, which is for safe values and stops. The
+    /// write overtakes all commands and polls, ignores the device's backoff, and needs no first
+    /// reading. The lane has no limit, so keep at most one write for each tag in flight.
     ///
     /// # Errors
     /// Returns a [`WriteError`], which states whether the write may have taken effect.
@@ -221,8 +274,11 @@ impl BusHandle {
         guard: impl Fn() -> Result<(), String> + Send + 'static,
     ) -> Result<WriteReceipt, WriteError> {
         let bus = self.serving(device.as_str());
-        let (job, response, abandon_on_drop) = bus.write_job(device, tag, value, step, Box::new(guard))?;
-        bus.run_priority_job(PriorityJob::Write(job), response).await.unwrap_or_else(|| Err(abandon_on_drop.stopped_error()))
+        let (job, response, abandon_on_drop) =
+            bus.write_job(device, tag, value, step, Box::new(guard))?;
+        bus.run_priority_job(PriorityJob::Write(job), response)
+            .await
+            .unwrap_or_else(|| Err(abandon_on_drop.stopped_error()))
     }
 
     /// Like [`Self::read`], but in the priority lane.
@@ -232,22 +288,40 @@ impl BusHandle {
     pub async fn read_priority(&self, device: &Name, tag: &Name) -> Result<Sample, DriverError> {
         let bus = self.serving(device.as_str());
         let found = bus.find_readable(device.as_str(), tag.as_str());
-        let (device, tag) = found.ok_or_else(|| DriverError::permanent(format!("{device} has no readable tag {tag}")))?;
+        let (device, tag) = found
+            .ok_or_else(|| DriverError::permanent(format!("{device} has no readable tag {tag}")))?;
         let (reply, response) = oneshot::channel();
-        bus.run_priority_job(PriorityJob::Read(ReadJob { device, tag, reply, shortfall: None }), response)
-            .await
-            .unwrap_or_else(|| Err(stopped_error()))
+        bus.run_priority_job(
+            PriorityJob::Read(ReadJob {
+                device,
+                tag,
+                reply,
+                shortfall: None,
+            }),
+            response,
+        )
+        .await
+        .unwrap_or_else(|| Err(stopped_error()))
     }
 
     /// Returns `None` if the run that took the job has ended, or if nothing serves the lane.
-    async fn run_priority_job<T>(&self, job: PriorityJob, response: oneshot::Receiver<T>) -> Option<T> {
+    async fn run_priority_job<T>(
+        &self,
+        job: PriorityJob,
+        response: oneshot::Receiver<T>,
+    ) -> Option<T> {
         let mut caller = self.shared.priority.push(job, response);
         self.shared.forward_priority_jobs();
         loop {
             match tokio::time::timeout(UNSERVED_MAX, &mut caller.response).await {
                 Ok(response) => return response.ok(),
                 Err(_) if self.shared.ending.is_replaced() => {}
-                Err(_) if !self.shared.queues.is_open() && self.shared.priority.run_lock.try_lock().is_ok() => return None,
+                Err(_)
+                    if !self.shared.queues.is_open()
+                        && self.shared.priority.run_lock.try_lock().is_ok() =>
+                {
+                    return None;
+                }
                 Err(_) => {}
             }
         }
@@ -263,17 +337,29 @@ impl BusHandle {
     ) -> Result<(WriteJob, WriteResponse, AbandonOnDrop), WriteError> {
         let not_sent = |error: DriverError| WriteError::NotSent(NotSentReason::Driver(error));
         let (device_index, tag_index, spec) = self.find_tag(device, tag).map_err(not_sent)?;
-        let value = spec.accept(&value).map_err(|invalid| not_sent(DriverError::permanent(format!("{device}/{tag}: {invalid}"))))?;
+        let value = spec.accept(&value).map_err(|invalid| {
+            not_sent(DriverError::permanent(format!("{device}/{tag}: {invalid}")))
+        })?;
         let (reply, response) = oneshot::channel();
-        let request = WriteRequest { step, ..self.shared.write_request(device_index, tag_index, value) };
-        let permit = self.shared.write_permit((device, tag), &request, self.deadline, guard);
+        let request = WriteRequest {
+            step,
+            ..self.shared.write_request(device_index, tag_index, value)
+        };
+        let permit = self
+            .shared
+            .write_permit((device, tag), &request, self.deadline, guard);
         let abandon_on_drop = AbandonOnDrop(Arc::clone(&permit));
-        let job = WriteJob { request, tag: tag.clone(), permit, reply };
+        let job = WriteJob {
+            request,
+            tag: tag.clone(),
+            permit,
+            reply,
+        };
         Ok((job, response, abandon_on_drop))
     }
 
-    /// Reads one tag, with priority over polls. The sample is also passed to the sink. Its quality is bad if the device's response contains
-    /// no valid value.
+    /// Reads one tag, with priority over polls. The sample is also passed to the sink. Its quality
+    /// is bad if the device's response contains no valid value.
     ///
     /// # Errors
     /// Returns a [`DriverError`]. If a request was sent, the sink has already received the failure.
@@ -281,10 +367,17 @@ impl BusHandle {
         let bus = self.serving(device.as_str());
         let (device_index, tag_index, spec) = bus.find_tag(device, tag)?;
         if !spec.access.is_readable() {
-            return Err(DriverError::permanent(format!("{device}/{tag} is write-only")));
+            return Err(DriverError::permanent(format!(
+                "{device}/{tag} is write-only"
+            )));
         }
         let (reply, response) = oneshot::channel();
-        match bus.shared.queues.push_read(ReadJob { device: device_index, tag: tag_index, reply, shortfall: None }) {
+        match bus.shared.queues.push_read(ReadJob {
+            device: device_index,
+            tag: tag_index,
+            reply,
+            shortfall: None,
+        }) {
             Err(EnqueueError::Full) => {
                 bus.update_queue_stats(device, |queues| queues.reads_refused += 1);
                 return Err(DriverError::Transient {
@@ -298,69 +391,104 @@ impl BusHandle {
         response.await.unwrap_or_else(|_| Err(stopped_error()))
     }
 
-    /// Waits until a command may queue one request for a device. Hold the result until the response. Callers are served in order, so a
-    /// burst of commands neither fills the queues nor starves its own readbacks.
+    /// Waits until a command may queue one request for a device. Hold the result until the
+    /// response. Callers are served in order, so a burst of commands neither fills the queues nor
+    /// starves its own readbacks.
     pub async fn turn(&self, device: &Name) -> Option<OwnedSemaphorePermit> {
         let turns = Arc::clone(self.shared.turns.get(device)?);
         turns.acquire_owned().await.ok()
     }
 
     /// Like [`Self::read`], for a command. It waits for its turn, and a full queue only delays it.
-    pub async fn read_back(&self, device: &Name, tag: &Name) -> (Result<Sample, DriverError>, Option<Shortfall>) {
+    pub async fn read_back(
+        &self,
+        device: &Name,
+        tag: &Name,
+    ) -> (Result<Sample, DriverError>, Option<Shortfall>) {
         let _turn = self.turn(device).await;
         while let bus = self.serving(device.as_str())
             && let Some((device, tag)) = bus.find_readable(device.as_str(), tag.as_str())
         {
-            let ((reply, response), (sender, mut shortfall)) = (oneshot::channel(), oneshot::channel());
-            if bus.shared.queues.push_read(ReadJob { device, tag, reply, shortfall: Some(sender) }) != Err(EnqueueError::Full) {
-                return (response.await.unwrap_or_else(|_| Err(stopped_error())), shortfall.try_recv().ok());
+            let ((reply, response), (sender, mut shortfall)) =
+                (oneshot::channel(), oneshot::channel());
+            if bus.shared.queues.push_read(ReadJob {
+                device,
+                tag,
+                reply,
+                shortfall: Some(sender),
+            }) != Err(EnqueueError::Full)
+            {
+                return (
+                    response.await.unwrap_or_else(|_| Err(stopped_error())),
+                    shortfall.try_recv().ok(),
+                );
             }
             tokio::time::sleep(QUEUE_RETRY_DELAY).await;
         }
-        (Err(DriverError::permanent(format!("{device} has no readable tag {tag}"))), None)
+        (
+            Err(DriverError::permanent(format!(
+                "{device} has no readable tag {tag}"
+            ))),
+            None,
+        )
     }
 
-    /// Reads tags of one device with requests that are sent after this call, and returns the results in the order of `tags`. Concurrent
-    /// calls share their requests. The samples are also passed to the sink. If the device fails, their quality is bad.
+    /// Reads tags of one device with requests that are sent after this call, and returns the
+    /// results in the order of `tags`. Concurrent calls share their requests. The samples are also
+    /// passed to the sink. If the device fails, their quality is bad.
     ///
     /// # Errors
-    /// Returns a [`DriverError`] if the bus is stopped, full, fenced or still connecting, or if it has no such readable tag.
+    /// Returns a [`DriverError`] if the bus is stopped, full, fenced or still connecting, or if it
+    /// has no such readable tag.
     pub async fn measure(&self, device: &str, tags: &[&str]) -> Result<Vec<Measured>, DriverError> {
         let bus = self.serving(device);
         let (reply, response) = oneshot::channel();
-        let mut job = MeasureJob { device: 0, tags: vec![], reply };
+        let mut job = MeasureJob {
+            device: 0,
+            tags: vec![],
+            reply,
+        };
         for tag in tags {
             let Some((device_index, tag_index)) = bus.find_readable(device, tag) else {
-                return Err(DriverError::permanent(format!("{device} has no readable tag {tag}")));
+                return Err(DriverError::permanent(format!(
+                    "{device} has no readable tag {tag}"
+                )));
             };
             job.device = device_index;
             job.tags.push(tag_index);
         }
         match bus.shared.queues.push_measure_job(job) {
-            Err(EnqueueError::Full) => {
-                Err(DriverError::Transient { cause: TransientCause::Busy, message: "too many measurements are waiting".into() })
-            }
+            Err(EnqueueError::Full) => Err(DriverError::Transient {
+                cause: TransientCause::Busy,
+                message: "too many measurements are waiting".into(),
+            }),
             Err(EnqueueError::Closed) => Err(stopped_error()),
             Ok(()) => response.await.unwrap_or_else(|_| Err(stopped_error())),
         }
     }
 
-    /// Returns the last sample of a readable tag, and whether the tag or a tag that it verifies has been written since.
+    /// Returns the last sample of a readable tag, and whether the tag or a tag that it verifies has
+    /// been written since.
     #[must_use]
     pub fn last_reading(&self, device: &str, tag: &str) -> Option<(Measured, bool)> {
         let bus = self.serving(device);
         let (device, tag) = bus.find_readable(device, tag)?;
         let last_values = bus.shared.last_values.lock();
-        Some((last_values.measured(device, tag), last_values.is_outdated(device, tag)))
+        Some((
+            last_values.measured(device, tag),
+            last_values.is_outdated(device, tag),
+        ))
     }
 
-    /// Returns whether the bus polls its devices, which it does not while it is restarting or quarantined.
+    /// Returns whether the bus polls its devices, which it does not while it is restarting or
+    /// quarantined.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.shared.queues.is_open()
     }
 
-    /// Returns whether the bus was opened without a lease session, which is the case for read-only polling.
+    /// Returns whether the bus was opened without a lease session, which is the case for read-only
+    /// polling.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.shared.options.session == SessionId(0)
@@ -376,21 +504,31 @@ impl BusHandle {
 
     /// Returns the index of the device and of its readable tag.
     fn find_readable(&self, device: &str, tag: &str) -> Option<(usize, usize)> {
-        let device = self.spec().devices.keys().position(|name| name.as_str() == device)?;
+        let device = self
+            .spec()
+            .devices
+            .keys()
+            .position(|name| name.as_str() == device)?;
         let tag = self.shared.last_values.lock().find_readable(device, tag)?;
         Some((device, tag))
     }
 
-    /// Sends an ad hoc query to a unit over the owner's connection; see [`Driver::probe`]. It produces no sample.
+    /// Sends an ad hoc query to a unit over the owner's connection; see [`Driver::probe`]. It
+    /// produces no sample.
     ///
     /// # Errors
     /// Returns a [`DriverError`] if the query cannot be queued or fails.
     pub async fn probe(&self, unit_id: u8, query: &str) -> Result<String, DriverError> {
         let (reply, response) = oneshot::channel();
-        match self.shared.queues.push_probe(ProbeJob { unit_id, query: query.to_owned(), reply }) {
-            Err(EnqueueError::Full) => {
-                Err(DriverError::Transient { cause: TransientCause::Busy, message: "too many reads are waiting".into() })
-            }
+        match self.shared.queues.push_probe(ProbeJob {
+            unit_id,
+            query: query.to_owned(),
+            reply,
+        }) {
+            Err(EnqueueError::Full) => Err(DriverError::Transient {
+                cause: TransientCause::Busy,
+                message: "too many reads are waiting".into(),
+            }),
             Err(EnqueueError::Closed) => Err(stopped_error()),
             Ok(()) => response.await.unwrap_or_else(|_| Err(stopped_error())),
         }
@@ -402,27 +540,34 @@ impl BusHandle {
         self.shared.last_values.lock().statuses()
     }
 
-    /// Returns whether the device has an `alive` tag that has not shown yet whether it runs. Its readings are stale until then.
+    /// Returns whether the device has an `alive` tag that has not shown yet whether it runs. Its
+    /// readings are stale until then.
     #[must_use]
     pub fn is_liveness_unknown(&self, device: &Name) -> bool {
         self.shared.last_values.lock().is_liveness_unknown(device)
     }
 
-    /// Returns why some changes of each device do not reach interlocks and alarms, in the order of the devices' names.
+    /// Returns why some changes of each device do not reach interlocks and alarms, in the order of
+    /// the devices' names.
     #[must_use]
     pub fn missed_changes(&self) -> Vec<Option<String>> {
         self.shared.last_values.lock().missed_changes()
     }
 
-    /// Counts the moments at which a device may have restarted: its new connections, and its requests without a response.
+    /// Counts the moments at which a device may have restarted: its new connections, and its
+    /// requests without a response.
     #[must_use]
     pub fn interruptions(&self, device: &Name) -> u64 {
         let bus = self.serving(device.as_str());
         let stats = bus.shared.stats.lock();
-        stats.connects.saturating_sub(1) + stats.devices.get(device).map_or(0, |device| device.errors.timeout + device.errors.unreachable)
+        stats.connects.saturating_sub(1)
+            + stats.devices.get(device).map_or(0, |device| {
+                device.errors.timeout + device.errors.unreachable
+            })
     }
 
-    /// Reads the bus's statistics without copying them. They lack the depths of the queues. The bus waits for `reader`.
+    /// Reads the bus's statistics without copying them. They lack the depths of the queues. The bus
+    /// waits for `reader`.
     pub fn read_stats<T>(&self, reader: impl FnOnce(&BusStats) -> T) -> T {
         reader(&self.shared.stats.lock())
     }
@@ -431,19 +576,24 @@ impl BusHandle {
     #[must_use]
     pub fn stats(&self) -> BusStats {
         let mut stats = self.shared.stats.lock().clone();
-        for (device, (writes, reads)) in stats.devices.values_mut().zip(self.shared.queues.depths()) {
+        for (device, (writes, reads)) in stats.devices.values_mut().zip(self.shared.queues.depths())
+        {
             (device.queues.writes, device.queues.reads) = (writes, reads);
         }
         stats
     }
 
-    /// Returns the number of queued commands, the total queue capacity, and the number of commands refused because a queue was full. The
-    /// supervision tree shows them.
+    /// Returns the number of queued commands, the total queue capacity, and the number of commands
+    /// refused because a queue was full. The supervision tree shows them.
     #[must_use]
     pub fn mailbox(&self) -> (usize, usize, u64) {
         let queues = self.stats().queues();
         // Each device has one queue for writes and one for reads.
-        (queues.writes + queues.reads, 2 * QUEUE_LEN * self.shared.spec.devices.len(), queues.writes_refused + queues.reads_refused)
+        (
+            queues.writes + queues.reads,
+            2 * QUEUE_LEN * self.shared.spec.devices.len(),
+            queues.writes_refused + queues.reads_refused,
+        )
     }
 
     /// Returns the startup milestones of each device.
@@ -458,7 +608,8 @@ impl BusHandle {
         self.shared.milestones.watch()
     }
 
-    /// Returns the most recent writes and claims, oldest first. There are at most [`super::ENTRIES_MAX`].
+    /// Returns the most recent writes and claims, oldest first. There are at most
+    /// [`super::ENTRIES_MAX`].
     #[must_use]
     pub fn write_records(&self) -> Vec<WriteEntry> {
         self.shared.write_trace.entries()
@@ -473,11 +624,23 @@ impl BusHandle {
     /// Returns the index of the device, the index of the tag, and the tag's configuration.
     fn find_tag(&self, device: &Name, tag: &Name) -> Result<(usize, usize, &TagSpec), DriverError> {
         let spec = self.spec();
-        let found = spec.devices.iter().enumerate().find(|(_, (name, _))| *name == device);
-        let (device_index, (_, device_spec)) =
-            found.ok_or_else(|| DriverError::permanent(format!("no device {device} on the bus to {}", spec.address)))?;
-        let tag_spec = device_spec.tags.get(tag).ok_or_else(|| DriverError::permanent(format!("{device} has no tag {tag}")))?;
-        Ok((device_index, device_spec.tags.range::<Name, _>(..tag).count(), tag_spec))
+        let found = spec
+            .devices
+            .iter()
+            .enumerate()
+            .find(|(_, (name, _))| *name == device);
+        let (device_index, (_, device_spec)) = found.ok_or_else(|| {
+            DriverError::permanent(format!("no device {device} on the bus to {}", spec.address))
+        })?;
+        let tag_spec = device_spec
+            .tags
+            .get(tag)
+            .ok_or_else(|| DriverError::permanent(format!("{device} has no tag {tag}")))?;
+        Ok((
+            device_index,
+            device_spec.tags.range::<Name, _>(..tag).count(),
+            tag_spec,
+        ))
     }
 }
 

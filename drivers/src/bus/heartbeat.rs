@@ -1,7 +1,7 @@
 //! Computes the time and the value of the next heartbeat for a device's watchdog.
 //!
-//! The sequence continues from the value that the device holds, so a new owner's first heartbeat also changes the value. A heartbeat is an
-//! ordinary write, and passes the write guard.
+//! The sequence continues from the value that the device holds, so a new owner's first heartbeat
+//! also changes the value. A heartbeat is an ordinary write, and passes the write guard.
 
 use labkeeper_model::site::{DeviceSpec, TagSpec, ValueType};
 use labkeeper_model::{Name, Value};
@@ -23,11 +23,24 @@ impl Heartbeat {
     /// Returns the heartbeat of a device, if one is configured.
     pub(super) fn of(device: usize, spec: &DeviceSpec, now: Instant) -> Option<Self> {
         let heartbeat = spec.heartbeat.as_ref()?;
-        let (tag, (name, spec)) = spec.tags.iter().enumerate().find(|(_, (name, _))| **name == heartbeat.tag)?;
-        Some(Self { device, tag, name: name.clone(), due: now, interval: heartbeat.every, spec: spec.clone(), last: None })
+        let (tag, (name, spec)) = spec
+            .tags
+            .iter()
+            .enumerate()
+            .find(|(_, (name, _))| **name == heartbeat.tag)?;
+        Some(Self {
+            device,
+            tag,
+            name: name.clone(),
+            due: now,
+            interval: heartbeat.every,
+            spec: spec.clone(),
+            last: None,
+        })
     }
 
-    /// Returns the next value. `read` is the value that was last read from the tag. After the tag's maximum, the counter wraps to 0.
+    /// Returns the next value. `read` is the value that was last read from the tag. After the tag's
+    /// maximum, the counter wraps to 0.
     pub(super) fn next(&self, read: Option<&Value>) -> Option<Value> {
         let last = self.last.as_ref().or(read);
         if self.spec.value_type == ValueType::Bool {
@@ -38,11 +51,17 @@ impl Heartbeat {
             Some(Value::U64(count)) => Value::U64(count.wrapping_add(1)),
             _ => Value::U64(1),
         };
-        self.spec.accept(&next).or_else(|_| self.spec.accept(&Value::U64(0))).ok()
+        self.spec
+            .accept(&next)
+            .or_else(|_| self.spec.accept(&Value::U64(0)))
+            .ok()
     }
 
-    /// Schedules the next heartbeat, whether or not this one succeeded. Missed heartbeats are skipped.
+    /// Schedules the next heartbeat, whether or not this one succeeded. Missed heartbeats are
+    /// skipped.
     pub(super) fn schedule_next(&mut self, now: Instant) {
-        self.due = Some(self.due + self.interval).filter(|due| *due > now).unwrap_or(now + self.interval);
+        self.due = Some(self.due + self.interval)
+            .filter(|due| *due > now)
+            .unwrap_or(now + self.interval);
     }
 }

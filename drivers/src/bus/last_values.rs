@@ -1,10 +1,12 @@
-//! Stores the last value of each tag of a bus. `quality.rs` assigns its quality, and passes the samples to the sink.
+//! Stores the last value of each tag of a bus. `quality.rs` assigns its quality, and passes the
+//! samples to the sink.
 //!
-//! A sample's timestamp is the wall-clock time, but always later than the tag's previous timestamp. The system clock may stand still or
-//! step back, and the history depends on the order.
+//! A sample's timestamp is the wall-clock time, but always later than the tag's previous timestamp.
+//! The system clock may stand still or step back, and the history depends on the order.
 //!
-//! A pushed value is stored and reported again at each poll. It becomes stale when it is too old. Consumers therefore need not distinguish
-//! polled tags from pushed ones: missing samples mean the same for both.
+//! A pushed value is stored and reported again at each poll. It becomes stale when it is too old.
+//! Consumers therefore need not distinguish polled tags from pushed ones: missing samples mean the
+//! same for both.
 //!
 //! This module does not depend on requests.
 
@@ -24,7 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long lost updates are reported. An overload that recurs within this time raises only one alarm.
+/// How long lost updates are reported. An overload that recurs within this time raises only one
+/// alarm.
 const DROPPED_REPORTED_FOR: Duration = Duration::from_secs(60);
 
 /// The last values of one bus, and the sink that they are reported to.
@@ -38,7 +41,11 @@ impl LastValues {
     /// Starts with no values. Devices and tags are indexed in the order of their names.
     pub(super) fn new(spec: &BusSpec, sink: Arc<dyn SampleSink>, clock: Arc<dyn Clock>) -> Self {
         let tag = |device: &Name, (name, tag): (&Name, &TagSpec)| {
-            let last = Sample { time: Timestamp(i64::MIN), value: None, quality: Quality::Bad(BadReason::NotYetRead) };
+            let last = Sample {
+                time: Timestamp(i64::MIN),
+                value: None,
+                quality: Quality::Bad(BadReason::NotYetRead),
+            };
             let readback = tag.verify.as_ref().map(|verify| verify.readback.clone());
             TagState {
                 name: name.clone(),
@@ -46,7 +53,13 @@ impl LastValues {
                 is_on_request: tag.on_request,
                 valid: tag.valid.map(Box::new),
                 max_age: tag.max_age,
-                unchanged: tag.max_age.map(|max_age| Box::new(Unchanged::new(sink.was_stale(device, name, &too_old("tag", max_age))))),
+                unchanged: tag.max_age.map(|max_age| {
+                    Box::new(Unchanged::new(sink.was_stale(
+                        device,
+                        name,
+                        &too_old("tag", max_age),
+                    )))
+                }),
                 recent_polls: has_monitor(tag).then(Box::default),
                 awaits_liveness: false,
                 last,
@@ -70,7 +83,16 @@ impl LastValues {
             written_at: BTreeMap::new(),
         };
         let devices = spec.devices.iter().map(device).collect();
-        Self { sink: Box::new(CurrentSink { sink, retired: BTreeSet::new(), block_reading: None, recorded_tag: None }), clock, devices }
+        Self {
+            sink: Box::new(CurrentSink {
+                sink,
+                retired: BTreeSet::new(),
+                block_reading: None,
+                recorded_tag: None,
+            }),
+            clock,
+            devices,
+        }
     }
 
     /// Stops passing a device's samples to the sink.
@@ -87,7 +109,11 @@ impl LastValues {
         for (&from, &to) in unchanged {
             let device = &old.devices[from];
             for tag in &device.tags {
-                self.sink.set_quality_message(&device.name, &tag.name, tag.quality_message.as_deref());
+                self.sink.set_quality_message(
+                    &device.name,
+                    &tag.name,
+                    tag.quality_message.as_deref(),
+                );
             }
             self.devices[to] = device.clone();
         }
@@ -101,7 +127,9 @@ impl LastValues {
     /// Returns the index of a readable tag.
     pub(super) fn find_readable(&self, device: usize, tag: &str) -> Option<usize> {
         let tags = &self.devices[device].tags;
-        tags.binary_search_by(|state| state.name.as_str().cmp(tag)).ok().filter(|index| tags[*index].is_readable)
+        tags.binary_search_by(|state| state.name.as_str().cmp(tag))
+            .ok()
+            .filter(|index| tags[*index].is_readable)
     }
 
     /// Returns whether the tag, or a tag that it verifies, was written after the last reading.
@@ -109,14 +137,31 @@ impl LastValues {
         self.devices[device].tags[tag].is_outdated
     }
 
-    /// Returns the last sample of a tag for a client. A pushed value is stale if the tag was set to another value after the push.
+    /// Returns the last sample of a tag for a client. A pushed value is stale if the tag was set to
+    /// another value after the push.
     pub(super) fn measured(&self, device: usize, tag: usize) -> Measured {
-        let TagState { last, quality_message, is_outdated, pushed, .. } = &self.devices[device].tags[tag];
+        let TagState {
+            last,
+            quality_message,
+            is_outdated,
+            pushed,
+            ..
+        } = &self.devices[device].tags[tag];
         if *is_outdated && pushed.is_some() && last.quality == Quality::Good {
-            let quality_message = Some("the device has not sent the value since the last write".into());
-            return Measured { sample: Sample { quality: STALE, ..last.clone() }, quality_message };
+            let quality_message =
+                Some("the device has not sent the value since the last write".into());
+            return Measured {
+                sample: Sample {
+                    quality: STALE,
+                    ..last.clone()
+                },
+                quality_message,
+            };
         }
-        Measured { sample: last.clone(), quality_message: quality_message.clone() }
+        Measured {
+            sample: last.clone(),
+            quality_message: quality_message.clone(),
+        }
     }
 
     /// Returns whether each device delivers usable values.
@@ -126,15 +171,31 @@ impl LastValues {
 
     /// Returns whether the device has an `alive` tag that has not shown yet whether it runs.
     pub(super) fn is_liveness_unknown(&self, device: &Name) -> bool {
-        let liveness = self.devices.iter().find(|values| values.name == *device).and_then(|values| values.liveness.as_ref());
+        let liveness = self
+            .devices
+            .iter()
+            .find(|values| values.name == *device)
+            .and_then(|values| values.liveness.as_ref());
         liveness.is_some_and(|liveness| matches!(liveness.verdict, Verdict::Unknown(_)))
     }
 
     /// Returns for each device why some of its changes are not evaluated.
     pub(super) fn missed_changes(&self) -> Vec<Option<String>> {
-        let is_recent = |at: &Instant| timer::now().saturating_duration_since(*at) < DROPPED_REPORTED_FOR;
-        let dropped = |_| "changes were lost, because they came too fast or their subscription was interrupted".to_owned();
-        self.devices.iter().map(|device| device.unmonitored.clone().or_else(|| device.dropped_at.filter(is_recent).map(dropped))).collect()
+        let is_recent =
+            |at: &Instant| timer::now().saturating_duration_since(*at) < DROPPED_REPORTED_FOR;
+        let dropped = |_| {
+            "changes were lost, because they came too fast or their subscription was interrupted"
+                .to_owned()
+        };
+        self.devices
+            .iter()
+            .map(|device| {
+                device
+                    .unmonitored
+                    .clone()
+                    .or_else(|| device.dropped_at.filter(is_recent).map(dropped))
+            })
+            .collect()
     }
 
     pub(super) fn set_unmonitored(&mut self, device: usize, reason: Option<String>) {
@@ -144,106 +205,214 @@ impl LastValues {
     pub(super) fn record_dropped(&mut self, device: usize, tag: usize, count: u64, at: Instant) {
         let device = &mut self.devices[device];
         device.dropped_at = Some(at);
-        self.sink.dropped(&device.name, &device.tags[tag].name, count);
+        self.sink
+            .dropped(&device.name, &device.tags[tag].name, count);
     }
 
-    /// Counts a pushed change of a retired device as lost. It cannot be recorded, because its unit or its scale may be out of date.
+    /// Counts a pushed change of a retired device as lost. It cannot be recorded, because its unit
+    /// or its scale may be out of date.
     fn count_if_retired(&self, device: usize, tag: usize, reading: &Reading) {
-        let (Reading::Value(value) | Reading::Timestamped(value, _)) = reading else { return };
+        let (Reading::Value(value) | Reading::Timestamped(value, _)) = reading else {
+            return;
+        };
         let DeviceValues { name, tags, .. } = &self.devices[device];
         if self.is_retired(device) && tags[tag].last.value.as_ref() != Some(value) {
             self.sink.dropped(name, &tags[tag].name, 1);
         }
     }
 
-    /// Reports the readings of one response, which arrived at `time`. The `alive` tag goes first, because it applies to the others.
-    pub(super) fn report_readings(&mut self, device: usize, tags: &[usize], readings: Vec<Reading>, time: Timestamp) {
+    /// Reports the readings of one response, which arrived at `time`. The `alive` tag goes first,
+    /// because it applies to the others.
+    pub(super) fn report_readings(
+        &mut self,
+        device: usize,
+        tags: &[usize],
+        readings: Vec<Reading>,
+        time: Timestamp,
+    ) {
         let device = &mut self.devices[device];
         let alive_tag = device.liveness.as_ref().map(|liveness| liveness.tag);
-        let first = alive_tag.and_then(|alive_tag| tags.iter().zip(&readings).find(|(tag, _)| **tag == alive_tag));
+        let first = alive_tag.and_then(|alive_tag| {
+            tags.iter()
+                .zip(&readings)
+                .find(|(tag, _)| **tag == alive_tag)
+        });
         let first = first.map(|(tag, reading)| (tag, reading.clone()));
-        for (tag, reading) in first.into_iter().chain(tags.iter().zip(readings).filter(|(tag, _)| Some(**tag) != alive_tag)) {
+        for (tag, reading) in first.into_iter().chain(
+            tags.iter()
+                .zip(readings)
+                .filter(|(tag, _)| Some(**tag) != alive_tag),
+        ) {
             let state = &mut device.tags[*tag];
             state.is_outdated = false;
-            state.recent_polls.iter_mut().for_each(|polls| polls.record(&reading));
+            state
+                .recent_polls
+                .iter_mut()
+                .for_each(|polls| polls.record(&reading));
             let age = state.unchanged_for(&reading);
             device.report_reading(&*self.sink, *tag, reading, age, time);
         }
     }
 
-    /// Reports changes between two polls. They may be older than the last write, so their tags still count as outdated.
+    /// Reports changes between two polls. They may be older than the last write, so their tags
+    /// still count as outdated.
     pub(super) fn report_changes(&mut self, changes: Vec<Change>) {
-        let changed: Vec<_> = changes.iter().map(|change| (change.device, change.tag)).collect();
-        for Change { device, tag, reading } in changes {
+        let changed: Vec<_> = changes
+            .iter()
+            .map(|change| (change.device, change.tag))
+            .collect();
+        for Change {
+            device,
+            tag,
+            reading,
+        } in changes
+        {
             // The changes of a computed tag can be derived from its inputs.
             if self.devices[device].tags[tag].recent_polls.is_some() {
                 self.count_if_retired(device, tag, &reading);
             }
-            let is_reported = self.devices[device].tags[tag].recent_polls.as_mut().is_none_or(|polls| polls.admit(&reading));
+            let is_reported = self.devices[device].tags[tag]
+                .recent_polls
+                .as_mut()
+                .is_none_or(|polls| polls.admit(&reading));
             let is_recorded = self.record_overtaken(device, tag, &reading, is_reported);
             if is_reported {
                 let age = self.devices[device].tags[tag].unchanged_for(&reading);
                 self.sink.recorded_tag = is_recorded.then_some(tag);
-                self.devices[device].report_reading(&*self.sink, tag, reading, age, self.clock.now());
+                self.devices[device].report_reading(
+                    &*self.sink,
+                    tag,
+                    reading,
+                    age,
+                    self.clock.now(),
+                );
                 self.sink.recorded_tag = None;
             }
         }
         for (device, tag) in changed {
-            if let Some(reading) = self.devices[device].tags[tag].recent_polls.as_mut().and_then(|polls| polls.take_newer_poll()) {
-                self.devices[device].report_reading(&*self.sink, tag, reading, Duration::ZERO, self.clock.now());
+            if let Some(reading) = self.devices[device].tags[tag]
+                .recent_polls
+                .as_mut()
+                .and_then(|polls| polls.take_newer_poll())
+            {
+                self.devices[device].report_reading(
+                    &*self.sink,
+                    tag,
+                    reading,
+                    Duration::ZERO,
+                    self.clock.now(),
+                );
             }
         }
     }
 
     /// Reports that a request for these tags failed. The bad samples carry the last value.
-    pub(super) fn report_failure(&mut self, device: usize, tags: impl IntoIterator<Item = usize>, error: &DriverError) {
+    pub(super) fn report_failure(
+        &mut self,
+        device: usize,
+        tags: impl IntoIterator<Item = usize>,
+        error: &DriverError,
+    ) {
         let now = self.clock.now();
         let message = error.to_string();
         for tag in tags {
             self.devices[device].tags[tag].count_fault(true);
             // The server may restart with an earlier clock.
-            self.devices[device].tags[tag].recent_polls.iter_mut().for_each(|polls| **polls = RecentPolls::default());
-            self.devices[device].report(&*self.sink, tag, Quality::Bad(error.reason()), Some(&message), now);
+            self.devices[device].tags[tag]
+                .recent_polls
+                .iter_mut()
+                .for_each(|polls| **polls = RecentPolls::default());
+            self.devices[device].report(
+                &*self.sink,
+                tag,
+                Quality::Bad(error.reason()),
+                Some(&message),
+                now,
+            );
         }
     }
 
     /// Reports a failure for all tags of a device.
     pub(super) fn report_device_failure(&mut self, device: usize, error: &DriverError) {
         self.report_failure(device, 0..self.devices[device].tags.len(), error);
-        self.devices[device].liveness.as_deref_mut().into_iter().for_each(Liveness::handle_outage);
+        self.devices[device]
+            .liveness
+            .as_deref_mut()
+            .into_iter()
+            .for_each(Liveness::handle_outage);
     }
 
-    /// Passes a change to the history if its report would put it in the wrong place, or if it is not reported. Returns whether it is there.
-    fn record_overtaken(&mut self, device: usize, tag: usize, change: &Reading, is_reported: bool) -> bool {
+    /// Passes a change to the history if its report would put it in the wrong place, or if it is
+    /// not reported. Returns whether it is there.
+    fn record_overtaken(
+        &mut self,
+        device: usize,
+        tag: usize,
+        change: &Reading,
+        is_reported: bool,
+    ) -> bool {
         let DeviceValues { name, tags, .. } = &mut self.devices[device];
         let state = &mut tags[tag];
-        let (Reading::Timestamped(value, time), Some(polls)) = (change, state.recent_polls.as_mut()) else { return false };
+        let (Reading::Timestamped(value, time), Some(polls)) =
+            (change, state.recent_polls.as_mut())
+        else {
+            return false;
+        };
         let polled = match polls.place(value, *time) {
             Place::Recorded => return true,
             Place::Last if is_reported => return false,
             Place::Last => None,
             Place::Before(polled) => Some(polled),
         };
-        let sample = Sample { value: Some(value.clone()), ..state.last.clone() };
-        self.sink.overtaken(name, &state.name, &sample, polled.as_ref(), is_reported)
+        let sample = Sample {
+            value: Some(value.clone()),
+            ..state.last.clone()
+        };
+        self.sink
+            .overtaken(name, &state.name, &sample, polled.as_ref(), is_reported)
     }
 
     /// Stores a pushed reading.
-    pub(super) fn store_pushed(&mut self, device: usize, tag: usize, reading: Reading, at: Instant) {
+    pub(super) fn store_pushed(
+        &mut self,
+        device: usize,
+        tag: usize,
+        reading: Reading,
+        at: Instant,
+    ) {
         self.count_if_retired(device, tag, &reading);
         let tag = &mut self.devices[device].tags[tag];
         (tag.pushed, tag.is_superseded) = (Some(Box::new((reading, at))), false);
         tag.is_outdated = false;
     }
 
-    /// Stores and reports readings with their times. One that was taken before a write cannot confirm that write. The history uses the
-    /// times only for a block.
-    pub(super) fn report_timed(&mut self, readings: impl IntoIterator<Item = (Change, Instant)>, is_block: bool) {
+    /// Stores and reports readings with their times. One that was taken before a write cannot
+    /// confirm that write. The history uses the times only for a block.
+    pub(super) fn report_timed(
+        &mut self,
+        readings: impl IntoIterator<Item = (Change, Instant)>,
+        is_block: bool,
+    ) {
         let (at, boot, now) = (timer::now(), Moment(self.clock.boot_ns()), self.clock.now());
-        for (Change { device, tag, reading }, taken_at) in readings {
+        for (
+            Change {
+                device,
+                tag,
+                reading,
+            },
+            taken_at,
+        ) in readings
+        {
             self.store_pushed(device, tag, reading.clone(), taken_at);
-            let (device, age) = (&mut self.devices[device], at.saturating_duration_since(taken_at));
-            if device.written_at.get(&tag).is_some_and(|written_at| taken_at < *written_at) {
+            let (device, age) = (
+                &mut self.devices[device],
+                at.saturating_duration_since(taken_at),
+            );
+            if device
+                .written_at
+                .get(&tag)
+                .is_some_and(|written_at| taken_at < *written_at)
+            {
                 (device.tags[tag].is_superseded, device.tags[tag].is_outdated) = (true, true);
             }
             self.sink.block_reading = is_block.then(|| (tag, boot.saturating_sub(age)));
@@ -252,50 +421,99 @@ impl LastValues {
         self.sink.block_reading = None;
     }
 
-    /// Records that a write was sent. If "on" and then "off" are commanded, an "off" that was pushed before both must not confirm the
-    /// second command.
+    /// Records that a write was sent. If "on" and then "off" are commanded, an "off" that was
+    /// pushed before both must not confirm the second command.
     pub(super) fn record_write(&mut self, device: usize, tag: usize, value: &Value) {
-        let DeviceValues { tags, written_at, .. } = &mut self.devices[device];
-        let readback = tags[tag].readback.as_ref().and_then(|name| tags.binary_search_by_key(&name, |tag| &tag.name).ok()).unwrap_or(tag);
+        let DeviceValues {
+            tags, written_at, ..
+        } = &mut self.devices[device];
+        let readback = tags[tag]
+            .readback
+            .as_ref()
+            .and_then(|name| tags.binary_search_by_key(&name, |tag| &tag.name).ok())
+            .unwrap_or(tag);
         for index in [tag, readback] {
             let state = &mut tags[index];
             if state.pushed.is_some() {
                 written_at.insert(index, timer::now());
             }
-            // A device need not push an unchanged value. Verification itself waits for a pushed readback.
-            let is_unchanged = state.last.value.as_ref().is_some_and(|last| last.within(value, 0.0));
+            // A device need not push an unchanged value. Verification itself waits for a pushed
+            // readback.
+            let is_unchanged = state
+                .last
+                .value
+                .as_ref()
+                .is_some_and(|last| last.within(value, 0.0));
             state.is_outdated = state.pushed.is_none() || !(index == readback || is_unchanged);
         }
         let readback = &mut tags[readback];
-        readback.is_superseded |= readback.pushed.is_some() && !readback.last.value.as_ref().is_some_and(|last| last.within(value, 0.0));
+        readback.is_superseded |= readback.pushed.is_some()
+            && !readback
+                .last
+                .value
+                .as_ref()
+                .is_some_and(|last| last.within(value, 0.0));
     }
 
-    /// Returns the last sample of a tag, for verifying a write. It is stale if it is superseded, or if the device is still settling.
+    /// Returns the last sample of a tag, for verifying a write. It is stale if it is superseded, or
+    /// if the device is still settling.
     pub(super) fn read_back(&self, device: usize, tag: usize, is_settling: bool) -> Sample {
-        let TagState { last, is_superseded, .. } = &self.devices[device].tags[tag];
+        let TagState {
+            last,
+            is_superseded,
+            ..
+        } = &self.devices[device].tags[tag];
         Sample {
-            quality: if (*is_superseded || is_settling) && last.quality == Quality::Good { STALE } else { last.quality },
+            quality: if (*is_superseded || is_settling) && last.quality == Quality::Good {
+                STALE
+            } else {
+                last.quality
+            },
             ..last.clone()
         }
     }
 
-    /// Marks the pushed values of a device as being of unknown age, because updates may have been missed.
+    /// Marks the pushed values of a device as being of unknown age, because updates may have been
+    /// missed.
     pub(super) fn mark_pushed_stale(&mut self, device: usize) {
-        for pushed in self.devices[device].tags.iter_mut().filter_map(|tag| tag.pushed.as_mut()) {
+        for pushed in self.devices[device]
+            .tags
+            .iter_mut()
+            .filter_map(|tag| tag.pushed.as_mut())
+        {
             if let Reading::Value(value) | Reading::Timestamped(value, _) = &pushed.0 {
                 pushed.0 = Reading::UnknownAge(value.clone());
             }
         }
     }
 
-    /// Reports the stored pushed readings of these tags, with the quality that their current age gives them.
+    /// Reports the stored pushed readings of these tags, with the quality that their current age
+    /// gives them.
     pub(super) fn report_pushed(&mut self, device: usize, tags: &[usize], at: Instant) {
         let now = self.clock.now();
         let device = &mut self.devices[device];
         for &tag in tags {
-            let not_received = || (Reading::Bad(BadReason::NotYetRead, "no message has been received for this tag yet".into()), at);
-            let (reading, received_at) = device.tags[tag].pushed.as_deref().cloned().unwrap_or_else(not_received);
-            device.report_reading(&*self.sink, tag, reading, at.saturating_duration_since(received_at), now);
+            let not_received = || {
+                (
+                    Reading::Bad(
+                        BadReason::NotYetRead,
+                        "no message has been received for this tag yet".into(),
+                    ),
+                    at,
+                )
+            };
+            let (reading, received_at) = device.tags[tag]
+                .pushed
+                .as_deref()
+                .cloned()
+                .unwrap_or_else(not_received);
+            device.report_reading(
+                &*self.sink,
+                tag,
+                reading,
+                at.saturating_duration_since(received_at),
+                now,
+            );
         }
     }
 }

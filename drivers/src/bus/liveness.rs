@@ -1,4 +1,5 @@
-//! Decides from the readings of a device's `alive` tag whether its other tags are live measurements. The caller passes in the time.
+//! Decides from the readings of a device's `alive` tag whether its other tags are live
+//! measurements. The caller passes in the time.
 //!
 //! | verdict | when | the other tags |
 //! |---|---|---|
@@ -12,7 +13,8 @@ use labkeeper_model::site::DeviceSpec;
 use labkeeper_model::{Name, Value};
 use std::time::{Duration, Instant};
 
-/// How long a flag may be unreadable while its device responds. It equals an interlock's default `max_age`.
+/// How long a flag may be unreadable while its device responds. It equals an interlock's default
+/// `max_age`.
 const UNREADABLE_MAX: Duration = Duration::from_secs(5);
 
 /// Whether a device runs. The texts are for users.
@@ -34,20 +36,30 @@ enum Condition {
 pub(super) struct Unchanged {
     last: Option<(Value, Instant)>,
     has_changed: bool,
-    /// Whether the value was too old before the first reading. That reading shows no change, because an edit may have rescaled it.
+    /// Whether the value was too old before the first reading. That reading shows no change,
+    /// because an edit may have rescaled it.
     was_stale: bool,
 }
 
 impl Unchanged {
     pub(super) const fn new(was_stale: bool) -> Self {
-        Self { last: None, has_changed: false, was_stale }
+        Self {
+            last: None,
+            has_changed: false,
+            was_stale,
+        }
     }
 
     /// Records a reading, and returns the time since its value was first read.
     pub(super) fn observe(&mut self, value: &Value, now: Instant) -> Duration {
         self.has_changed |= self.last.take_if(|(last, _)| last != value).is_some();
-        let age = now.saturating_duration_since(self.last.get_or_insert_with(|| (value.clone(), now)).1);
-        if self.was_stale && !self.has_changed { Duration::MAX } else { age }
+        let age =
+            now.saturating_duration_since(self.last.get_or_insert_with(|| (value.clone(), now)).1);
+        if self.was_stale && !self.has_changed {
+            Duration::MAX
+        } else {
+            age
+        }
     }
 }
 
@@ -69,13 +81,23 @@ impl Liveness {
     /// Returns the liveness of a device, if it has an `alive` tag.
     pub(super) fn of(device: &DeviceSpec) -> Option<Self> {
         let alive = device.alive.as_ref()?;
-        let (tag, (name, spec)) = device.tags.iter().enumerate().find(|(_, (name, _))| **name == alive.tag)?;
-        let wanted = alive.equals.as_ref().and_then(|value| spec.coerce(value).ok()).unwrap_or(Value::Bool(true));
+        let (tag, (name, spec)) = device
+            .tags
+            .iter()
+            .enumerate()
+            .find(|(_, (name, _))| **name == alive.tag)?;
+        let wanted = alive
+            .equals
+            .as_ref()
+            .and_then(|value| spec.coerce(value).ok())
+            .unwrap_or(Value::Bool(true));
         Some(Self {
             tag,
             verdict: unknown(name),
             name: name.clone(),
-            condition: alive.changes_within.map_or(Condition::Equals(wanted), Condition::ChangesWithin),
+            condition: alive
+                .changes_within
+                .map_or(Condition::Equals(wanted), Condition::ChangesWithin),
             unchanged: Unchanged::default(),
             has_gap: false,
             unreadable_since: None,
@@ -90,8 +112,15 @@ impl Liveness {
             Condition::Equals(wanted) if value.within(wanted, 0.0) => self.verdict = Verdict::Alive,
             Condition::Equals(wanted) => self.stop(&format!("is not {wanted}")),
             &Condition::ChangesWithin(within) => {
-                // During a long gap, a counter may have advanced and then stopped, and a bit may have toggled twice.
-                if had_gap && self.unchanged.last.as_ref().is_some_and(|(_, at)| now.saturating_duration_since(*at) > within) {
+                // During a long gap, a counter may have advanced and then stopped, and a bit may
+                // have toggled twice.
+                if had_gap
+                    && self
+                        .unchanged
+                        .last
+                        .as_ref()
+                        .is_some_and(|(_, at)| now.saturating_duration_since(*at) > within)
+                {
                     self.unchanged = Unchanged::default();
                 }
                 if self.unchanged.observe(value, now) > within {
@@ -106,7 +135,11 @@ impl Liveness {
     /// Handles a sample of the tag that is not good.
     pub(super) fn handle_unreadable(&mut self, now: Instant) {
         self.has_gap = true;
-        let limit = if let Condition::ChangesWithin(within) = self.condition { within } else { UNREADABLE_MAX };
+        let limit = if let Condition::ChangesWithin(within) = self.condition {
+            within
+        } else {
+            UNREADABLE_MAX
+        };
         if now.saturating_duration_since(*self.unreadable_since.get_or_insert(now)) > limit {
             self.stop("has no good value");
         } else if self.verdict == Verdict::Alive {
@@ -120,12 +153,17 @@ impl Liveness {
     }
 
     fn stop(&mut self, finding: &str) {
-        self.verdict = Verdict::Stopped(format!("the device's alive tag {} {finding}; check that the device is running", self.name));
+        self.verdict = Verdict::Stopped(format!(
+            "the device's alive tag {} {finding}; check that the device is running",
+            self.name
+        ));
     }
 }
 
 fn unknown(tag: &Name) -> Verdict {
-    Verdict::Unknown(format!("the alive tag {tag} has not shown yet that the device is running"))
+    Verdict::Unknown(format!(
+        "the alive tag {tag} has not shown yet that the device is running"
+    ))
 }
 
 #[cfg(test)]
@@ -133,11 +171,21 @@ mod tests {
     use super::*;
     use labkeeper_model::site::{Alive, TagSpec};
 
-    /// Reads one character a second: a digit, `?` for an unreadable tag, or `-` for an outage. Returns the initials of the verdicts.
+    /// Reads one character a second: a digit, `?` for an unreadable tag, or `-` for an outage.
+    /// Returns the initials of the verdicts.
     fn verdicts(equals: Option<i64>, within_s: Option<u64>, readings: &str) -> String {
         let (tag, start) = (Name::new("life").unwrap(), Instant::now());
-        let alive = Some(Alive { tag: tag.clone(), equals: equals.map(Value::I64), changes_within: within_s.map(Duration::from_secs) });
-        let mut liveness = Liveness::of(&DeviceSpec { alive, tags: [(tag, TagSpec::default())].into(), ..DeviceSpec::default() }).unwrap();
+        let alive = Some(Alive {
+            tag: tag.clone(),
+            equals: equals.map(Value::I64),
+            changes_within: within_s.map(Duration::from_secs),
+        });
+        let mut liveness = Liveness::of(&DeviceSpec {
+            alive,
+            tags: [(tag, TagSpec::default())].into(),
+            ..DeviceSpec::default()
+        })
+        .unwrap();
         let step = |(second, reading): (u64, char)| {
             let now = start + Duration::from_secs(second);
             match reading.to_digit(10) {
@@ -162,8 +210,16 @@ mod tests {
     #[test]
     fn counter_must_be_seen_to_change() {
         assert_eq!(verdicts(None, Some(2), "1222230"), "UAAASAA");
-        assert_eq!(verdicts(None, Some(2), "1111"), "UUUS", "a new owner never takes a stopped device for a running one");
+        assert_eq!(
+            verdicts(None, Some(2), "1111"),
+            "UUUS",
+            "a new owner never takes a stopped device for a running one"
+        );
         assert_eq!(verdicts(None, Some(2), "12-2"), "UAUA");
-        assert_eq!(verdicts(None, Some(2), "12---5555"), "UAUUUUUUS", "it stopped during the outage");
+        assert_eq!(
+            verdicts(None, Some(2), "12---5555"),
+            "UAUUUUUUS",
+            "it stopped during the outage"
+        );
     }
 }

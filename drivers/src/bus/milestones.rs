@@ -1,12 +1,13 @@
-//! Tracks the startup progress of each device since its bus was opened. It is used to time takeovers and to hold back the first write.
+//! Tracks the startup progress of each device since its bus was opened. It is used to time
+//! takeovers and to hold back the first write.
 //!
 //! ```text
 //!   opened ──► connected ──► claimed (if the device or a gate compares epochs) ──► first reading ──► writes allowed
 //!                               └─► fenced: an owner with a newer epoch has claimed it
 //! ```
 //!
-//! Each milestone is reached only once. A restart of the bus task does not reset them, because the owner is the same and has already read
-//! the device.
+//! Each milestone is reached only once. A restart of the bus task does not reset them, because the
+//! owner is the same and has already read the device.
 //!
 //! This module does not depend on requests.
 
@@ -19,12 +20,13 @@ use tokio::sync::watch;
 pub struct Milestones {
     /// The first connection to its address was opened.
     pub connected_at: Option<Timestamp>,
-    /// The device or its gate accepted this owner's claim. Never set for a device without a gate that needs no claim.
+    /// The device or its gate accepted this owner's claim. Never set for a device without a gate
+    /// that needs no claim.
     pub claimed_at: Option<Timestamp>,
     /// The device or its gate first reported a newer owner.
     pub fenced_at: Option<Timestamp>,
-    /// Every readable tag had been either read or refused by the device at least once. A device without readable tags reaches this
-    /// milestone once it is connected and claimed.
+    /// Every readable tag had been either read or refused by the device at least once. A device
+    /// without readable tags reaches this milestone once it is connected and claimed.
     pub first_reading_at: Option<Timestamp>,
 }
 
@@ -35,13 +37,22 @@ pub(super) struct MilestoneTracker(watch::Sender<BTreeMap<Name, Milestones>>);
 impl MilestoneTracker {
     /// Starts with no milestone reached.
     pub(super) fn new(devices: impl Iterator<Item = Name>) -> Self {
-        Self(watch::Sender::new(devices.map(|name| (name, Milestones::default())).collect()))
+        Self(watch::Sender::new(
+            devices.map(|name| (name, Milestones::default())).collect(),
+        ))
     }
 
     /// Records that a device reached a milestone, unless it had reached it before.
-    pub(super) fn mark_reached(&self, device: &Name, milestone: impl FnOnce(&mut Milestones) -> &mut Option<Timestamp>, at: Timestamp) {
+    pub(super) fn mark_reached(
+        &self,
+        device: &Name,
+        milestone: impl FnOnce(&mut Milestones) -> &mut Option<Timestamp>,
+        at: Timestamp,
+    ) {
         self.0.send_if_modified(|by_device| {
-            let Some(reached) = by_device.get_mut(device).map(milestone) else { return false };
+            let Some(reached) = by_device.get_mut(device).map(milestone) else {
+                return false;
+            };
             let is_first = reached.is_none();
             reached.get_or_insert(at);
             is_first
@@ -51,12 +62,17 @@ impl MilestoneTracker {
     /// Copies a device's milestones from the bus that this one replaces.
     pub(super) fn copy(&self, old: &Self, device: &Name) {
         let reached = old.0.borrow().get(device).copied();
-        self.0.send_modify(|by_device| by_device.extend(reached.map(|reached| (device.clone(), reached))));
+        self.0.send_modify(|by_device| {
+            by_device.extend(reached.map(|reached| (device.clone(), reached)))
+        });
     }
 
     /// Returns whether the device has had its first reading.
     pub(super) fn has_first_reading(&self, device: &Name) -> bool {
-        self.0.borrow().get(device).is_some_and(|reached| reached.first_reading_at.is_some())
+        self.0
+            .borrow()
+            .get(device)
+            .is_some_and(|reached| reached.first_reading_at.is_some())
     }
 
     /// Returns a receiver with all milestones, which is notified of each new one.
@@ -77,11 +93,21 @@ mod tests {
         assert!(!tracker.has_first_reading(&device) && !watch.has_changed().unwrap());
         tracker.mark_reached(&device, |m| &mut m.first_reading_at, Timestamp(7));
         assert!(tracker.has_first_reading(&device) && watch.has_changed().unwrap());
-        assert_eq!(watch.borrow_and_update()[&device].first_reading_at, Some(Timestamp(7)));
+        assert_eq!(
+            watch.borrow_and_update()[&device].first_reading_at,
+            Some(Timestamp(7))
+        );
         tracker.mark_reached(&device, |m| &mut m.first_reading_at, Timestamp(9));
-        assert!(!watch.has_changed().unwrap(), "a repeated milestone must not notify");
+        assert!(
+            !watch.has_changed().unwrap(),
+            "a repeated milestone must not notify"
+        );
         assert_eq!(watch.borrow()[&device].first_reading_at, Some(Timestamp(7)));
-        tracker.mark_reached(&Name::new("nobody").unwrap(), |m| &mut m.connected_at, Timestamp(9));
+        tracker.mark_reached(
+            &Name::new("nobody").unwrap(),
+            |m| &mut m.connected_at,
+            Timestamp(9),
+        );
         assert!(!watch.has_changed().unwrap());
     }
 }

@@ -1,4 +1,5 @@
-//! The options of a bus: the identity of its owner, and the checks that the owner applies to writes.
+//! The options of a bus: the identity of its owner, and the checks that the owner applies to
+//! writes.
 
 use super::guard::{NoRules, WriteRules};
 use crate::ProtocolSettings;
@@ -8,8 +9,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Checks whether this node's lease currently allows it to control the devices of the bus. It is called immediately before every frame that
-/// changes a device, before the command's own guard, with no await in between. It must not block.
+/// Checks whether this node's lease currently allows it to control the devices of the bus. It is
+/// called immediately before every frame that changes a device, before the command's own guard,
+/// with no await in between. It must not block.
 pub type LeaseCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// Called at each step of a bus, so that its supervisor can detect a hang.
@@ -20,7 +22,8 @@ pub type ProgressCallback = Arc<dyn Fn() + Send + Sync>;
 pub struct BusOptions {
     /// The owner's name, for the logs of gates.
     pub node: String,
-    /// The epoch under which this node owns the segment. It is the fencing token that is presented to devices and gates.
+    /// The epoch under which this node owns the segment. It is the fencing token that is presented
+    /// to devices and gates.
     pub epoch: Epoch,
     /// The owner's lease session, for the write trace.
     pub session: SessionId,
@@ -41,7 +44,8 @@ impl BusOptions {
 }
 
 impl Default for BusOptions {
-    /// Returns the options of a standalone owner: epoch 0, session 0, and a lease check that always passes.
+    /// Returns the options of a standalone owner: epoch 0, session 0, and a lease check that always
+    /// passes.
     fn default() -> Self {
         Self {
             node: String::new(),
@@ -58,9 +62,20 @@ impl Default for BusOptions {
 
 impl fmt::Debug for BusOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, epoch, session, source, write_timeout, .. } = self;
+        let Self {
+            node,
+            epoch,
+            session,
+            source,
+            write_timeout,
+            ..
+        } = self;
         let mut out = f.debug_struct("BusOptions");
-        out.field("node", node).field("epoch", epoch).field("session", session);
-        out.field("source", source).field("write_timeout", write_timeout).finish_non_exhaustive()
+        out.field("node", node)
+            .field("epoch", epoch)
+            .field("session", session);
+        out.field("source", source)
+            .field("write_timeout", write_timeout)
+            .finish_non_exhaustive()
     }
 }

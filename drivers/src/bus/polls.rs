@@ -17,9 +17,11 @@ use crate::poll_interval::PollTiming;
 use futures::FutureExt as _;
 use std::time::Instant;
 
-/// The maximum number of batches of pushed updates that are processed before a request. The rest of a flood is processed between requests.
+/// The maximum number of batches of pushed updates that are processed before a request. The rest of
+/// a flood is processed between requests.
 const PUSH_BATCHES_MAX: usize = 64;
-/// Other tasks get the thread after a block, or after a batch of more updates than this. Tokio would let 128 batches run in a row.
+/// Other tasks get the thread after a block, or after a batch of more updates than this. Tokio
+/// would let 128 batches run in a row.
 const UPDATES_IN_A_ROW_MAX: usize = 100;
 
 impl<D: Driver> BusLoop<D> {
@@ -30,21 +32,33 @@ impl<D: Driver> BusLoop<D> {
         }
         let started = now();
         let device = self.groups[group].device;
-        if let Some((tick, late)) = self.scheduler.begin_request(group, started).filter(|(tick, late)| *late || tick.skipped > 0) {
+        if let Some((tick, late)) = self
+            .scheduler
+            .begin_request(group, started)
+            .filter(|(tick, late)| *late || tick.skipped > 0)
+        {
             self.update_stats(device, |stats| {
                 stats.skipped += tick.skipped;
                 stats.late += u64::from(late);
             });
         }
-        if self.ensure_device_ready(device).await.is_err() || self.check_response(group, step).await {
+        if self.ensure_device_ready(device).await.is_err() || self.check_response(group, step).await
+        {
             return;
         }
         let poll_group = &self.groups[group];
         if step == 0 && !poll_group.pushed_tags.is_empty() {
-            self.shared.last_values.lock().report_pushed(device, &poll_group.pushed_tags, now());
+            self.shared
+                .last_values
+                .lock()
+                .report_pushed(device, &poll_group.pushed_tags, now());
         }
         let Some(request) = poll_group.request(step) else {
-            if self.groups.iter().any(|other| other.device == device && other.request(0).is_some()) {
+            if self
+                .groups
+                .iter()
+                .any(|other| other.device == device && other.request(0).is_some())
+            {
                 self.scheduler.end_poll_without_health(group, now());
             } else {
                 self.scheduler.end_poll(group, now());
@@ -53,7 +67,11 @@ impl<D: Driver> BusLoop<D> {
             return self.check_first_reading(device);
         };
         if let Some(refusal) = poll_group.cached_refusal(step, started) {
-            self.shared.last_values.lock().report_failure(device, request.tags.iter().copied(), refusal);
+            self.shared.last_values.lock().report_failure(
+                device,
+                request.tags.iter().copied(),
+                refusal,
+            );
             self.scheduler.advance(group, true);
             return self.finish_step(group, started);
         }
@@ -61,8 +79,11 @@ impl<D: Driver> BusLoop<D> {
         self.count_request(device);
         let sent_at = self.line_free_at();
         let mut response = self.driver.read(device, request).await;
-        // A response this late means that the whole process was stalled. The value may have changed since, so read it again.
-        if response.is_ok() && now().saturating_duration_since(sent_at) > 2 * self.devices[device].timeout {
+        // A response this late means that the whole process was stalled. The value may have changed
+        // since, so read it again.
+        if response.is_ok()
+            && now().saturating_duration_since(sent_at) > 2 * self.devices[device].timeout
+        {
             response = self.driver.read(device, request).await;
         }
         let response = response.map(|readings| self.report_or_hold(group, step, readings));
@@ -74,7 +95,11 @@ impl<D: Driver> BusLoop<D> {
         if must_confirm && self.confirm_held().await.is_err() {
             return;
         }
-        if response.as_ref().err().is_none_or(DriverError::device_responded) {
+        if response
+            .as_ref()
+            .err()
+            .is_none_or(DriverError::device_responded)
+        {
             self.devices[device].check.has_responded = true;
             self.groups[group].record_response(step);
         }
@@ -85,8 +110,12 @@ impl<D: Driver> BusLoop<D> {
                 self.scheduler.record_response(group, false, at);
                 self.finish_step(group, at);
             }
-            // The peer closed the idle connection while the request was in flight. A new connection is not idle, so this happens only once.
-            Err(DriverError::Transient { cause: TransientCause::Unreachable, .. }) if was_idle => self.discard_closed_connection(),
+            // The peer closed the idle connection while the request was in flight. A new connection
+            // is not idle, so this happens only once.
+            Err(DriverError::Transient {
+                cause: TransientCause::Unreachable,
+                ..
+            }) if was_idle => self.discard_closed_connection(),
             Err(error) if error.device_responded() => self.poll_refused(group, step, &error, at),
             Err(error) if self.isolate_timeout(group, step, &error) => self.finish_step(group, at),
             Err(error) => self.on_device_failed(device, &error, sent_at),
@@ -97,12 +126,24 @@ impl<D: Driver> BusLoop<D> {
     fn poll_refused(&mut self, group: usize, step: usize, error: &DriverError, at: Instant) {
         let poll_group = &mut self.groups[group];
         let device = poll_group.device;
-        if matches!(error, DriverError::Refused { narrower_may_work: true, .. }) && poll_group.narrow(&self.driver, step, error, at) {
-            self.scheduler.set_request_count(group, poll_group.step_count());
+        if matches!(
+            error,
+            DriverError::Refused {
+                narrower_may_work: true,
+                ..
+            }
+        ) && poll_group.narrow(&self.driver, step, error, at)
+        {
+            self.scheduler
+                .set_request_count(group, poll_group.step_count());
         } else {
             self.shared.last_values.lock().report_failure(
                 device,
-                poll_group.request(step).into_iter().flat_map(|request| &request.tags).copied(),
+                poll_group
+                    .request(step)
+                    .into_iter()
+                    .flat_map(|request| &request.tags)
+                    .copied(),
                 error,
             );
             self.scheduler.record_response(group, true, at);
@@ -120,10 +161,14 @@ impl<D: Driver> BusLoop<D> {
         };
         self.devices[device].check.has_responded &= !poll_group.are_all_ignored();
         if poll_group.has_untried_parts() {
-            self.scheduler.restart_poll(group, at + configured_interval.min(self.devices[device].timeout));
+            self.scheduler.restart_poll(
+                group,
+                at + configured_interval.min(self.devices[device].timeout),
+            );
         }
         poll_group.replan_if_due(&self.driver, at);
-        self.scheduler.set_request_count(group, poll_group.step_count());
+        self.scheduler
+            .set_request_count(group, poll_group.step_count());
         self.update_stats(device, |stats| {
             stats.overruns += u64::from(overrun);
             stats.poll_interval_effective = self.scheduler.interval(device);
@@ -139,25 +184,43 @@ impl<D: Driver> BusLoop<D> {
         self.check_first_reading(device);
     }
 
-    /// Records the first-reading milestone, which allows writes, once every poll group of the device has completed a poll.
+    /// Records the first-reading milestone, which allows writes, once every poll group of the
+    /// device has completed a poll.
     fn check_first_reading(&mut self, device: usize) {
         // Takeover policies are applied only once, so they need every reading that can be had.
-        let is_searching = || self.groups.iter().any(|group| group.device == device && group.has_untried_parts());
-        if self.devices[device].has_polled_all_tags || !self.scheduler.is_read(device) || is_searching() {
+        let is_searching = || {
+            self.groups
+                .iter()
+                .any(|group| group.device == device && group.has_untried_parts())
+        };
+        if self.devices[device].has_polled_all_tags
+            || !self.scheduler.is_read(device)
+            || is_searching()
+        {
             return;
         }
         self.devices[device].has_polled_all_tags = true;
         self.update_stats(device, |_| {});
-        self.shared.milestones.mark_reached(&self.devices[device].name, |m| &mut m.first_reading_at, self.shared.clock.now());
-        // Send a heartbeat now: the device's watchdog has been running since the previous owner's last one.
-        self.heartbeats.iter_mut().filter(|heartbeat| heartbeat.device == device).for_each(|heartbeat| heartbeat.due = now());
+        self.shared.milestones.mark_reached(
+            &self.devices[device].name,
+            |m| &mut m.first_reading_at,
+            self.shared.clock.now(),
+        );
+        // Send a heartbeat now: the device's watchdog has been running since the previous owner's
+        // last one.
+        self.heartbeats
+            .iter_mut()
+            .filter(|heartbeat| heartbeat.device == device)
+            .for_each(|heartbeat| heartbeat.due = now());
     }
 
     /// Processes the updates that arrive between two requests.
     pub(super) async fn serve_pushed(&mut self, pushed: Result<Vec<Pushed>, DriverError>) {
-        let is_large =
-            pushed.as_ref().is_ok_and(|updates| updates.len() > UPDATES_IN_A_ROW_MAX || matches!(updates.last(), Some(Pushed::Block(_))));
-        // A lost connection has already been reported for all devices, and the scheduler decides when to retry.
+        let is_large = pushed.as_ref().is_ok_and(|updates| {
+            updates.len() > UPDATES_IN_A_ROW_MAX || matches!(updates.last(), Some(Pushed::Block(_)))
+        });
+        // A lost connection has already been reported for all devices, and the scheduler decides
+        // when to retry.
         drop(self.handle_pushed(pushed));
         if is_large {
             tokio::task::yield_now().await;
@@ -168,12 +231,16 @@ impl<D: Driver> BusLoop<D> {
     pub(super) fn report_undelivered(&mut self) {
         for update in self.driver.take_undelivered() {
             if let Pushed::Dropped { device, tag, count } = update {
-                self.shared.last_values.lock().record_dropped(device, tag, count, now());
+                self.shared
+                    .last_values
+                    .lock()
+                    .record_dropped(device, tag, count, now());
             }
         }
     }
 
-    /// Processes one batch of the updates that were queued during a request. Returns `false` if there is none.
+    /// Processes one batch of the updates that were queued during a request. Returns `false` if
+    /// there is none.
     pub(super) async fn serve_backlog_batch(&mut self) -> bool {
         let has_backlog = self.driver.is_connected() && self.driver.has_backlog();
         if has_backlog {
@@ -183,23 +250,38 @@ impl<D: Driver> BusLoop<D> {
         has_backlog
     }
 
-    /// Processes the queued updates until a priority job waits. Any of them may trip an interlock, so other tasks run between the batches.
+    /// Processes the queued updates until a priority job waits. Any of them may trip an interlock,
+    /// so other tasks run between the batches.
     pub(super) async fn serve_backlog(&mut self) {
-        while self.serve_backlog_batch().await && !self.shared.priority.has_ready_job(&self.scheduler) {}
+        while self.serve_backlog_batch().await
+            && !self.shared.priority.has_ready_job(&self.scheduler)
+        {}
     }
 
-    /// Processes the pushed updates that have already arrived. A backlog is left while a priority job runs or waits.
+    /// Processes the pushed updates that have already arrived. A backlog is left while a priority
+    /// job runs or waits.
     pub(super) fn drain_pushed(&mut self) -> Result<(), DriverError> {
         let (mut batches, mut samples) = (0, 0);
         while batches < PUSH_BATCHES_MAX && samples < D::SAMPLES_BEFORE_REQUEST_MAX {
             let has_backlog = self.driver.has_backlog();
-            if has_backlog && (self.is_serving_priority_job || self.shared.priority.has_ready_job(&self.scheduler)) {
+            if has_backlog
+                && (self.is_serving_priority_job
+                    || self.shared.priority.has_ready_job(&self.scheduler))
+            {
                 break;
             }
-            let Some(pushed) = self.driver.next_pushed().now_or_never() else { break };
+            let Some(pushed) = self.driver.next_pushed().now_or_never() else {
+                break;
+            };
             // A backlog does not grow meanwhile, so it needs no limit.
             if !has_backlog {
-                let count = |update: &Pushed| if let Pushed::Block(block) = update { block.len() } else { 1 };
+                let count = |update: &Pushed| {
+                    if let Pushed::Block(block) = update {
+                        block.len()
+                    } else {
+                        1
+                    }
+                };
                 samples += pushed.iter().flatten().map(count).sum::<usize>();
                 batches += 1;
             }
@@ -208,8 +290,12 @@ impl<D: Driver> BusLoop<D> {
         Ok(())
     }
 
-    /// Processes pushed updates. An error means that the connection has ended, and is reported for all devices.
-    pub(super) fn handle_pushed(&mut self, pushed: Result<Vec<Pushed>, DriverError>) -> Result<(), DriverError> {
+    /// Processes pushed updates. An error means that the connection has ended, and is reported for
+    /// all devices.
+    pub(super) fn handle_pushed(
+        &mut self,
+        pushed: Result<Vec<Pushed>, DriverError>,
+    ) -> Result<(), DriverError> {
         let pushed = pushed.inspect_err(|error| {
             self.driver.close();
             self.on_connect_failed(error);
@@ -217,7 +303,11 @@ impl<D: Driver> BusLoop<D> {
         let at = now();
         for pushed in pushed {
             match pushed {
-                Pushed::Reading { device, tag, reading } => {
+                Pushed::Reading {
+                    device,
+                    tag,
+                    reading,
+                } => {
                     let mut last_values = self.shared.last_values.lock();
                     last_values.store_pushed(device, tag, reading, at);
                     if self.devices[device].offline.is_none() {
@@ -225,10 +315,22 @@ impl<D: Driver> BusLoop<D> {
                     }
                 }
                 Pushed::Block(block) => self.shared.last_values.lock().report_timed(block, true),
-                Pushed::Overtaken(change, sent_at) => self.shared.last_values.lock().report_timed([(change, sent_at)], false),
+                Pushed::Overtaken(change, sent_at) => self
+                    .shared
+                    .last_values
+                    .lock()
+                    .report_timed([(change, sent_at)], false),
                 Pushed::Changes(changes) => self.shared.last_values.lock().report_changes(changes),
-                Pushed::Unmonitored { device, reason } => self.shared.last_values.lock().set_unmonitored(device, reason),
-                Pushed::Dropped { device, tag, count } => self.shared.last_values.lock().record_dropped(device, tag, count, at),
+                Pushed::Unmonitored { device, reason } => self
+                    .shared
+                    .last_values
+                    .lock()
+                    .set_unmonitored(device, reason),
+                Pushed::Dropped { device, tag, count } => self
+                    .shared
+                    .last_values
+                    .lock()
+                    .record_dropped(device, tag, count, at),
                 Pushed::Offline { device, error } => {
                     self.shared.last_values.lock().mark_pushed_stale(device);
                     self.on_device_failed(device, &error, at);

@@ -10,7 +10,8 @@
 //! | any request blocks the bus while the lease ends | waits | the caller interrupts it ([`BusHandle::interrupt`]) |
 //! | the bus is restarting or quarantined | refused | served by a run without polls ([`super::BusFactory::priority_run`]) |
 //!
-//! The lease check, the handshake, the claim and the write's guard apply to both. [`Driver::can_write_unconfirmed`] is the one exception.
+//! The lease check, the handshake, the claim and the write's guard apply to both.
+//! [`Driver::can_write_unconfirmed`] is the one exception.
 
 use super::queues::{ReadJob, WriteJob};
 use super::task::BusLoop;
@@ -26,10 +27,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep, timeout, timeout_at};
 
-/// How long a step of an action may delay a priority write. It is twice the default device timeout, so only a step that waits for a slow
-/// process is interrupted.
+/// How long a step of an action may delay a priority write. It is twice the default device timeout,
+/// so only a step that waits for a slow process is interrupted.
 const INTERRUPT_AFTER: Duration = Duration::from_secs(2);
-/// How long a run without polls waits for another job. It covers the readback and the first repetition of a safe value.
+/// How long a run without polls waits for another job. It covers the readback and the first
+/// repetition of a safe value.
 const LINGER: Duration = Duration::from_millis(1_500);
 
 /// A job in the priority lane.
@@ -66,7 +68,8 @@ pub(super) struct PriorityLane {
     pub(super) run_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Removes a job from the lane when its caller stops waiting. A job that stayed would keep everything alive that its guard refers to.
+/// Removes a job from the lane when its caller stops waiting. A job that stayed would keep
+/// everything alive that its guard refers to.
 pub(super) struct WaitingCaller<'a, T> {
     lane: &'a PriorityLane,
     pub(super) response: oneshot::Receiver<T>,
@@ -80,17 +83,27 @@ impl<T> Drop for WaitingCaller<'_, T> {
 }
 
 impl PriorityLane {
-    pub(super) fn push<T>(&self, job: PriorityJob, response: oneshot::Receiver<T>) -> WaitingCaller<'_, T> {
+    pub(super) fn push<T>(
+        &self,
+        job: PriorityJob,
+        response: oneshot::Receiver<T>,
+    ) -> WaitingCaller<'_, T> {
         self.jobs.lock().push_back(job);
         self.added.notify_waiters();
-        WaitingCaller { lane: self, response }
+        WaitingCaller {
+            lane: self,
+            response,
+        }
     }
 
-    /// Moves the jobs of the unchanged devices to the lane of the replacing bus. The other jobs fail.
+    /// Moves the jobs of the unchanged devices to the lane of the replacing bus. The other jobs
+    /// fail.
     pub(super) fn move_jobs(&self, next: &Self, unchanged: &UnchangedDevices) {
         let jobs = std::mem::take(&mut *self.jobs.lock());
         for mut job in jobs {
-            let Some(&device) = unchanged.get(&job.device()) else { continue };
+            let Some(&device) = unchanged.get(&job.device()) else {
+                continue;
+            };
             match &mut job {
                 PriorityJob::Write(job) => job.request.device = device,
                 PriorityJob::Read(job) => job.device = device,
@@ -111,7 +124,10 @@ impl PriorityLane {
 
     pub(super) fn has_ready_job(&self, scheduler: &Scheduler) -> bool {
         let at = now();
-        self.jobs.lock().iter().any(|job| scheduler.priority_ready_at(job.device(), at) <= at)
+        self.jobs
+            .lock()
+            .iter()
+            .any(|job| scheduler.priority_ready_at(job.device(), at) <= at)
     }
 
     fn is_writing(&self) -> bool {
@@ -122,12 +138,15 @@ impl PriorityLane {
         self.has_write_for(&|_| true)
     }
 
-    /// Passes interruptions on to a driver's `interrupter`. If it has none, returns at the first one.
+    /// Passes interruptions on to a driver's `interrupter`. If it has none, returns at the first
+    /// one.
     pub(super) async fn interrupted(&self, interrupter: Option<Arc<Notify>>) {
         loop {
             self.interrupt.notified().await;
             if self.has_write() && self.writing.try_lock().is_ok() {
-                let Some(interrupter) = &interrupter else { return };
+                let Some(interrupter) = &interrupter else {
+                    return;
+                };
                 interrupter.notify_waiters();
             }
         }
@@ -137,7 +156,10 @@ impl PriorityLane {
     pub(super) fn take(&self, scheduler: &Scheduler) -> Option<PriorityJob> {
         let mut jobs = self.jobs.lock();
         let at = now();
-        let ready = jobs.iter().enumerate().filter(|(_, job)| scheduler.priority_ready_at(job.device(), at) <= at);
+        let ready = jobs
+            .iter()
+            .enumerate()
+            .filter(|(_, job)| scheduler.priority_ready_at(job.device(), at) <= at);
         let (index, _) = ready.min_by_key(|(_, job)| scheduler.is_failing(job.device()))?;
         jobs.remove(index)
     }
@@ -146,7 +168,12 @@ impl PriorityLane {
     pub(super) async fn ready(&self, scheduler: &Scheduler) {
         loop {
             let added = self.added.notified();
-            let ready_at: Option<Instant> = self.jobs.lock().iter().map(|job| scheduler.priority_ready_at(job.device(), now())).min();
+            let ready_at: Option<Instant> = self
+                .jobs
+                .lock()
+                .iter()
+                .map(|job| scheduler.priority_ready_at(job.device(), now()))
+                .min();
             match ready_at {
                 Some(at) if at <= now() => return,
                 Some(at) => drop(timeout_at(at.into(), added).await),
@@ -155,12 +182,14 @@ impl PriorityLane {
         }
     }
 
-    /// Waits until a write has waited for so long that a running step of an action must be interrupted.
+    /// Waits until a write has waited for so long that a running step of an action must be
+    /// interrupted.
     pub(super) async fn write_overdue(&self) {
         self.write_overdue_for(&|_| true).await;
     }
 
-    /// Waits until a device's start must give way to a write to one of the devices that count. At the end of the lease, that is at once.
+    /// Waits until a device's start must give way to a write to one of the devices that count. At
+    /// the end of the lease, that is at once.
     pub(super) async fn start_overdue(&self, counts: impl Fn(usize) -> bool + Send + Sync) {
         let interrupted = async {
             loop {
@@ -177,7 +206,10 @@ impl PriorityLane {
     }
 
     fn has_write_for(&self, counts: &(dyn Fn(usize) -> bool + Sync)) -> bool {
-        self.jobs.lock().iter().any(|job| matches!(job, PriorityJob::Write(_)) && counts(job.device()))
+        self.jobs
+            .lock()
+            .iter()
+            .any(|job| matches!(job, PriorityJob::Write(_)) && counts(job.device()))
     }
 
     async fn write_overdue_for(&self, counts: &(dyn Fn(usize) -> bool + Sync)) {
@@ -194,8 +226,8 @@ impl PriorityLane {
         }
     }
 
-    /// Waits until the running write has exceeded its device's timeout and must give way. A priority write gives way without a
-    /// further delay.
+    /// Waits until the running write has exceeded its device's timeout and must give way. A
+    /// priority write gives way without a further delay.
     pub(super) async fn slow_write_overdue(&self, device_timeout: Duration) {
         if !self.is_writing() {
             futures::future::join(sleep(device_timeout), self.write_overdue()).await;
@@ -213,54 +245,88 @@ impl PriorityLane {
 }
 
 impl BusHandle {
-    /// Interrupts the running request if a priority write waits for it. Another priority write is not interrupted.
+    /// Interrupts the running request if a priority write waits for it. Another priority write is
+    /// not interrupted.
     pub fn interrupt(&self, device: &Name) {
-        self.serving(device.as_str()).shared.priority.interrupt.notify_waiters();
+        self.serving(device.as_str())
+            .shared
+            .priority
+            .interrupt
+            .notify_waiters();
     }
 }
 
 impl<D: Driver> BusLoop<D> {
     /// Serves one priority job. Returns `false` if none may start.
     pub(super) async fn serve_priority_job(&mut self) -> bool {
-        let Some(job) = self.shared.priority.take(&self.scheduler) else { return false };
+        let Some(job) = self.shared.priority.take(&self.scheduler) else {
+            return false;
+        };
         let shared = Arc::clone(&self.shared);
-        let _writing = matches!(job, PriorityJob::Write(_)).then(|| shared.priority.writing.try_lock());
+        let _writing =
+            matches!(job, PriorityJob::Write(_)).then(|| shared.priority.writing.try_lock());
         // A failure has already been reported for the device.
         drop(self.confirm_held().await);
         let (device, started) = (job.device(), now());
         self.is_serving_priority_job = true;
         let ready = match self.prepare(device).await {
-            Err(_) if matches!(job, PriorityJob::Write(_)) && self.driver.can_write_unconfirmed(device) && shared.may_connect().is_ok() => {
+            Err(_)
+                if matches!(job, PriorityJob::Write(_))
+                    && self.driver.can_write_unconfirmed(device)
+                    && shared.may_connect().is_ok() =>
+            {
                 Ok(())
             }
             ready => ready,
         };
         // The caller may have stopped waiting, so the replies may fail.
         match (job, ready) {
-            (PriorityJob::Write(job), Ok(())) => drop(job.reply.send(self.send(&job.request, job.tag, &job.permit, false).await)),
-            (PriorityJob::Write(job), Err(error)) => drop(job.reply.send(Err(WriteError::NotSent(error.into())))),
-            (PriorityJob::Read(job), Ok(())) => drop(job.reply.send(self.read_tag(device, job.tag).await)),
+            (PriorityJob::Write(job), Ok(())) => drop(
+                job.reply
+                    .send(self.send(&job.request, job.tag, &job.permit, false).await),
+            ),
+            (PriorityJob::Write(job), Err(error)) => {
+                drop(job.reply.send(Err(WriteError::NotSent(error.into()))))
+            }
+            (PriorityJob::Read(job), Ok(())) => {
+                drop(job.reply.send(self.read_tag(device, job.tag).await))
+            }
             (PriorityJob::Read(job), Err(error)) => drop(job.reply.send(Err(error))),
         }
         self.is_serving_priority_job = false;
-        self.scheduler.record_priority_attempt(device, started, now());
+        self.scheduler
+            .record_priority_attempt(device, started, now());
         true
     }
 
-    /// Serves only priority jobs while the response to an interrupted request can still arrive, because a poll could take it for its own.
-    /// Returns the reason for the restart that follows.
+    /// Serves only priority jobs while the response to an interrupted request can still arrive,
+    /// because a poll could take it for its own. Returns the reason for the restart that follows.
     pub(super) async fn run_after_interruption(mut self) -> String {
-        let until = now() + self.devices.iter().map(|device| device.timeout).max().unwrap_or_default();
-        while timeout_at(until.into(), self.shared.priority.ready(&self.scheduler)).await.is_ok() {
+        let until = now()
+            + self
+                .devices
+                .iter()
+                .map(|device| device.timeout)
+                .max()
+                .unwrap_or_default();
+        while timeout_at(until.into(), self.shared.priority.ready(&self.scheduler))
+            .await
+            .is_ok()
+        {
             self.serve_priority_job().await;
             self.serve_backlog().await;
         }
         "a request was interrupted, because it blocked a safe value".to_owned()
     }
 
-    /// Serves only priority jobs, until there are no more or the bus has a task again. Returns the driver's fault, if one ended the run.
+    /// Serves only priority jobs, until there are no more or the bus has a task again. Returns the
+    /// driver's fault, if one ended the run.
     pub(super) async fn run_priority_jobs(mut self, step_max: Duration) -> Option<String> {
-        while !self.shared.queues.is_open() && timeout(LINGER, self.shared.priority.ready(&self.scheduler)).await.is_ok() {
+        while !self.shared.queues.is_open()
+            && timeout(LINGER, self.shared.priority.ready(&self.scheduler))
+                .await
+                .is_ok()
+        {
             if timeout(step_max, self.serve_priority_job()).await.is_err() {
                 return Some("the driver hung".to_owned());
             }

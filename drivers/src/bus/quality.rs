@@ -1,4 +1,5 @@
-//! Assigns the quality of one device's readings from their age, their valid range and the device's liveness, and passes them to the sink.
+//! Assigns the quality of one device's readings from their age, their valid range and the device's
+//! liveness, and passes them to the sink.
 
 use super::liveness::{Liveness, Unchanged, Verdict};
 use super::overtaken::RecentPolls;
@@ -12,15 +13,16 @@ use std::time::{Duration, Instant};
 
 pub(super) const STALE: Quality = Quality::Uncertain(UncertainReason::Stale);
 
-/// Whether a device delivers usable values. It is independent of the device's health, and affects neither writes nor ownership.
+/// Whether a device delivers usable values. It is independent of the device's health, and affects
+/// neither writes nor ownership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ValueStatus {
     /// At least one tag shows no fault, or the device has no readable tag.
     Usable,
     /// It is too early to know.
     Unknown,
-    /// Every readable tag has failed several times in a row, or has had no update within `max_age`, or the `alive` tag shows that the
-    /// device has stopped. Holds a message for users.
+    /// Every readable tag has failed several times in a row, or has had no update within `max_age`,
+    /// or the `alive` tag shows that the device has stopped. Holds a message for users.
     Unusable(String),
 }
 
@@ -34,7 +36,8 @@ pub(super) struct DeviceValues {
     pub unmonitored: Option<String>,
     /// When pushed updates were last lost.
     pub dropped_at: Option<Instant>,
-    /// When each tag, or a tag that it verifies, was last written. Only tags with a pushed reading are listed.
+    /// When each tag, or a tag that it verifies, was last written. Only tags with a pushed reading
+    /// are listed.
     pub written_at: BTreeMap<usize, Instant>,
 }
 
@@ -42,7 +45,8 @@ pub(super) struct DeviceValues {
 pub(super) struct TagState {
     pub name: Name,
     pub is_readable: bool,
-    /// Whether the tag is read only on request. Its samples then do not show whether the device currently delivers values.
+    /// Whether the tag is read only on request. Its samples then do not show whether the device
+    /// currently delivers values.
     pub is_on_request: bool,
     /// This and the other rare parts are boxed, to keep the state of most tags small.
     pub valid: Option<Box<Limits>>,
@@ -57,15 +61,18 @@ pub(super) struct TagState {
     pub last: Sample,
     /// The message that explains why the last sample is not good.
     pub quality_message: Option<String>,
-    /// The number of consecutive samples that show a fault. A device's own report that it has no measurement is not a fault.
+    /// The number of consecutive samples that show a fault. A device's own report that it has no
+    /// measurement is not a fault.
     pub faults: u32,
-    /// Whether the device has ever sent a current value for this tag, or reported that it has no measurement.
+    /// Whether the device has ever sent a current value for this tag, or reported that it has no
+    /// measurement.
     pub has_been_usable: bool,
     /// The last pushed reading, and when it arrived.
     pub pushed: Option<Box<(Reading, Instant)>>,
     /// The last timestamp from the device, and its age on arrival.
     pub arrival_age: Option<Box<(Timestamp, Duration)>>,
-    /// A different value was commanded after the last push, so the pushed value cannot confirm a command.
+    /// A different value was commanded after the last push, so the pushed value cannot confirm a
+    /// command.
     pub is_superseded: bool,
     /// The tag, or a tag that it verifies, was written after the last reading.
     pub is_outdated: bool,
@@ -75,7 +82,10 @@ pub(super) struct TagState {
 
 /// Returns whether a quality claims that the value is the device's current one.
 const fn is_current(quality: Quality) -> bool {
-    matches!(quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange))
+    matches!(
+        quality,
+        Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
+    )
 }
 
 /// Returns the message for a value that is older than the `max_age` of its tag or its device.
@@ -89,16 +99,23 @@ impl TagState {
         now.max(Timestamp(self.last.time.0.saturating_add(1)))
     }
 
-    /// Returns the age of a value with a timestamp. The site time counts only on arrival, so a later correction does not age the value.
+    /// Returns the age of a value with a timestamp. The site time counts only on arrival, so a
+    /// later correction does not age the value.
     fn age_of(&mut self, time: Timestamp, since_arrival: Duration, now: Timestamp) -> Duration {
-        let arrival_age = self.arrival_age.get_or_insert_with(|| Box::new((Timestamp(i64::MIN), Duration::MAX)));
+        let arrival_age = self
+            .arrival_age
+            .get_or_insert_with(|| Box::new((Timestamp(i64::MIN), Duration::MAX)));
         if since_arrival.is_zero() || arrival_age.0 != time {
-            **arrival_age = (time, now.saturating_since(time).saturating_sub(since_arrival));
+            **arrival_age = (
+                time,
+                now.saturating_since(time).saturating_sub(since_arrival),
+            );
         }
         arrival_age.1.saturating_add(since_arrival)
     }
 
-    /// Returns how long a polled value without a time has stayed the same, if the tag has its own `max_age`.
+    /// Returns how long a polled value without a time has stayed the same, if the tag has its own
+    /// `max_age`.
     pub(super) fn unchanged_for(&mut self, reading: &Reading) -> Duration {
         match (&mut self.unchanged, reading) {
             (Some(unchanged), Reading::Value(value)) => unchanged.observe(value, timer::now()),
@@ -107,7 +124,11 @@ impl TagState {
     }
 
     pub(super) const fn count_fault(&mut self, is_fault: bool) {
-        self.faults = if is_fault { self.faults.saturating_add(1) } else { 0 };
+        self.faults = if is_fault {
+            self.faults.saturating_add(1)
+        } else {
+            0
+        };
     }
 }
 
@@ -118,10 +139,20 @@ impl DeviceValues {
             Some(Verdict::Unknown(_)) => return ValueStatus::Unknown,
             Some(Verdict::Alive) | None => {}
         }
-        let readable = || self.tags.iter().filter(|tag| tag.is_readable && !tag.is_on_request);
-        let Some(first) = readable().next() else { return ValueStatus::Usable };
-        // With `max_age`, a new owner cannot judge a silent device until a value has arrived or `max_age` has passed.
-        if readable().any(|tag| tag.faults == 0 && (tag.has_been_usable || tag.max_age.unwrap_or(self.max_age) == Duration::MAX)) {
+        let readable = || {
+            self.tags
+                .iter()
+                .filter(|tag| tag.is_readable && !tag.is_on_request)
+        };
+        let Some(first) = readable().next() else {
+            return ValueStatus::Usable;
+        };
+        // With `max_age`, a new owner cannot judge a silent device until a value has arrived or
+        // `max_age` has passed.
+        if readable().any(|tag| {
+            tag.faults == 0
+                && (tag.has_been_usable || tag.max_age.unwrap_or(self.max_age) == Duration::MAX)
+        }) {
             ValueStatus::Usable
         } else if readable().all(|tag| tag.faults >= OFFLINE_AFTER) {
             ValueStatus::Unusable(format!(
@@ -135,8 +166,18 @@ impl DeviceValues {
     }
 
     /// Determines the quality of a reading that arrived `age` ago, and reports it.
-    pub(super) fn report_reading(&mut self, sink: &dyn SampleSink, tag: usize, reading: Reading, age: Duration, now: Timestamp) {
-        let is_awaited = matches!(reading, Reading::UnknownAge(_) | Reading::Bad(BadReason::NotYetRead, _));
+    pub(super) fn report_reading(
+        &mut self,
+        sink: &dyn SampleSink,
+        tag: usize,
+        reading: Reading,
+        age: Duration,
+        now: Timestamp,
+    ) {
+        let is_awaited = matches!(
+            reading,
+            Reading::UnknownAge(_) | Reading::Bad(BadReason::NotYetRead, _)
+        );
         let problem = match reading {
             Reading::Value(value) => self.store_value(tag, value, Some(age)),
             Reading::Timestamped(value, time) => {
@@ -146,11 +187,21 @@ impl DeviceValues {
             Reading::UnknownAge(value) => self.store_value(tag, value, None),
             Reading::Array(array) => {
                 let summary = Value::Text(array.summary());
-                sink.array(&self.name, &self.tags[tag].name, array, self.tags[tag].next_time(now));
+                sink.array(
+                    &self.name,
+                    &self.tags[tag].name,
+                    array,
+                    self.tags[tag].next_time(now),
+                );
                 self.store_value(tag, summary, Some(age))
             }
             Reading::Bad(reason, message) => Some((Quality::Bad(reason), message)),
-            Reading::Degraded { value, quality, message, keeps_last_good } => {
+            Reading::Degraded {
+                value,
+                quality,
+                message,
+                keeps_last_good,
+            } => {
                 if value.is_some() {
                     self.tags[tag].last.value = value;
                 }
@@ -169,40 +220,71 @@ impl DeviceValues {
         };
         self.tags[tag].count_fault(is_fault);
         self.tags[tag].has_been_usable |= !is_awaited && !is_fault;
-        let Some((quality, message)) = problem else { return self.report(sink, tag, Quality::Good, None, now) };
+        let Some((quality, message)) = problem else {
+            return self.report(sink, tag, Quality::Good, None, now);
+        };
         self.report(sink, tag, quality, Some(&message), now);
         sink.mark_unreliable(&self.name, &self.tags[tag].name);
     }
 
-    /// Stores a value of the given age. Returns its quality and a message if the quality is not good.
-    fn store_value(&mut self, tag: usize, value: Value, age: Option<Duration>) -> Option<(Quality, String)> {
+    /// Stores a value of the given age. Returns its quality and a message if the quality is not
+    /// good.
+    fn store_value(
+        &mut self,
+        tag: usize,
+        value: Value,
+        age: Option<Duration>,
+    ) -> Option<(Quality, String)> {
         let tag = &mut self.tags[tag];
-        let outside =
-            tag.valid.as_deref().copied().filter(|valid| value.as_f64().is_some_and(|number| number < valid.min || number > valid.max));
+        let outside = tag.valid.as_deref().copied().filter(|valid| {
+            value
+                .as_f64()
+                .is_some_and(|number| number < valid.min || number > valid.max)
+        });
         tag.last.value = Some(value);
-        let (owner, max_age) = tag.max_age.map_or(("device", self.max_age), |max_age| ("tag", max_age));
+        let (owner, max_age) = tag
+            .max_age
+            .map_or(("device", self.max_age), |max_age| ("tag", max_age));
         match (age, outside) {
-            (None, _) => Some((STALE, "the value's age is unknown until the device sends it again".into())),
+            (None, _) => Some((
+                STALE,
+                "the value's age is unknown until the device sends it again".into(),
+            )),
             (Some(age), _) if age > max_age => Some((STALE, too_old(owner, max_age))),
-            (_, Some(Limits { min, max })) => {
-                Some((Quality::Uncertain(UncertainReason::OutOfRange), format!("the valid range is {min} to {max}")))
-            }
+            (_, Some(Limits { min, max })) => Some((
+                Quality::Uncertain(UncertainReason::OutOfRange),
+                format!("the valid range is {min} to {max}"),
+            )),
             (_, None) => None,
         }
     }
 
     /// Reports a sample, with the quality that the device's liveness allows.
-    pub(super) fn report(&mut self, sink: &dyn SampleSink, index: usize, quality: Quality, message: Option<&str>, now: Timestamp) {
-        let Some(liveness) = &self.liveness else { return self.publish(sink, index, quality, message, now) };
+    pub(super) fn report(
+        &mut self,
+        sink: &dyn SampleSink,
+        index: usize,
+        quality: Quality,
+        message: Option<&str>,
+        now: Timestamp,
+    ) {
+        let Some(liveness) = &self.liveness else {
+            return self.publish(sink, index, quality, message, now);
+        };
         if index == liveness.tag {
             self.publish(sink, index, quality, message, now);
             return self.update_liveness(sink, now);
         }
         let verdict = liveness.verdict.clone();
-        self.tags[index].awaits_liveness = quality == Quality::Good && matches!(verdict, Verdict::Unknown(_));
+        self.tags[index].awaits_liveness =
+            quality == Quality::Good && matches!(verdict, Verdict::Unknown(_));
         match &verdict {
-            Verdict::Unknown(reason) if is_current(quality) => self.publish(sink, index, STALE, Some(reason), now),
-            Verdict::Stopped(reason) if is_current(quality) => self.publish(sink, index, NOT_LIVE, Some(reason), now),
+            Verdict::Unknown(reason) if is_current(quality) => {
+                self.publish(sink, index, STALE, Some(reason), now)
+            }
+            Verdict::Stopped(reason) if is_current(quality) => {
+                self.publish(sink, index, NOT_LIVE, Some(reason), now)
+            }
             _ => self.publish(sink, index, quality, message, now),
         }
         if matches!(verdict, Verdict::Stopped(_)) {
@@ -210,13 +292,20 @@ impl DeviceValues {
         }
     }
 
-    /// Judges the last sample of the `alive` tag. A new verdict applies to the other tags at once, because their next poll may be far away.
-    /// A value that was read from a stopped device never becomes good.
+    /// Judges the last sample of the `alive` tag. A new verdict applies to the other tags at once,
+    /// because their next poll may be far away. A value that was read from a stopped device never
+    /// becomes good.
     fn update_liveness(&mut self, sink: &dyn SampleSink, now: Timestamp) {
-        let Some(liveness) = &mut self.liveness else { return };
+        let Some(liveness) = &mut self.liveness else {
+            return;
+        };
         let (alive_tag, previous) = (liveness.tag, liveness.verdict.clone());
         match &self.tags[alive_tag].last {
-            Sample { value: Some(value), quality: Quality::Good, .. } => liveness.handle_value(value, timer::now()),
+            Sample {
+                value: Some(value),
+                quality: Quality::Good,
+                ..
+            } => liveness.handle_value(value, timer::now()),
             _ => liveness.handle_unreadable(timer::now()),
         }
         if liveness.verdict == previous || matches!(liveness.verdict, Verdict::Unknown(_)) {
@@ -224,15 +313,32 @@ impl DeviceValues {
         }
         let has_stopped = liveness.verdict != Verdict::Alive;
         for index in (0..self.tags.len()).filter(|index| *index != alive_tag) {
-            let TagState { awaits_liveness, is_outdated, is_on_request, last, .. } = &self.tags[index];
-            let is_affected = if has_stopped { *awaits_liveness || is_current(last.quality) } else { *awaits_liveness && !is_outdated };
+            let TagState {
+                awaits_liveness,
+                is_outdated,
+                is_on_request,
+                last,
+                ..
+            } = &self.tags[index];
+            let is_affected = if has_stopped {
+                *awaits_liveness || is_current(last.quality)
+            } else {
+                *awaits_liveness && !is_outdated
+            };
             if is_affected && !is_on_request {
                 self.report(sink, index, Quality::Good, None, now);
             }
         }
     }
 
-    fn publish(&mut self, sink: &dyn SampleSink, index: usize, quality: Quality, message: Option<&str>, now: Timestamp) {
+    fn publish(
+        &mut self,
+        sink: &dyn SampleSink,
+        index: usize,
+        quality: Quality,
+        message: Option<&str>,
+        now: Timestamp,
+    ) {
         let tag = &mut self.tags[index];
         if !tag.is_readable {
             return;

@@ -1,4 +1,5 @@
-//! The command queues of a bus. Each device has its own, so one device's commands cannot fill the queue of another.
+//! The command queues of a bus. Each device has its own, so one device's commands cannot fill the
+//! queue of another.
 //!
 //! ```text
 //!                 chiller-1  │w w w│r │        take: round-robin over the devices;
@@ -6,9 +7,10 @@
 //!                 chiller-2  │w    │  │
 //! ```
 //!
-//! The queues outlive the task that serves them. When a task ends, the queued commands fail, and new ones are refused until the next task
-//! opens the queues. Each task has a generation number. A task that was presumed dead but is still running has an old generation, and gets
-//! no more commands.
+//! The queues outlive the task that serves them. When a task ends, the queued commands fail, and
+//! new ones are refused until the next task opens the queues. Each task has a generation number. A
+//! task that was presumed dead but is still running has an old generation, and gets no more
+//! commands.
 //!
 //! This module does not depend on any driver.
 
@@ -22,11 +24,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
 
-/// The capacity of a device's write queue, and of its queue of single reads. A device that responds in 10 ms processes 32 commands in 300
-/// ms, which a user barely notices. With a longer backlog, it is better to refuse a command immediately than to execute it late.
+/// The capacity of a device's write queue, and of its queue of single reads. A device that responds
+/// in 10 ms processes 32 commands in 300 ms, which a user barely notices. With a longer backlog, it
+/// is better to refuse a command immediately than to execute it late.
 pub const QUEUE_LEN: usize = 32;
-/// The maximum number of measurements that wait for a bus. Those of one device share their requests, so this only bounds memory. It is as
-/// many calls as one client connection may have in flight.
+/// The maximum number of measurements that wait for a bus. Those of one device share their
+/// requests, so this only bounds memory. It is as many calls as one client connection may have in
+/// flight.
 const MEASURE_JOBS_MAX: usize = 1_024;
 
 /// The result of a successful write.
@@ -103,14 +107,26 @@ pub(super) struct CommandQueues {
 }
 
 impl CommandQueues {
-    /// Creates empty queues for `devices` devices. They accept commands immediately, because a task is about to start.
+    /// Creates empty queues for `devices` devices. They accept commands immediately, because a task
+    /// is about to start.
     pub(super) fn new(devices: usize) -> Self {
         let devices = (0..devices).map(|_| DeviceQueue::default()).collect();
-        let inner = Inner { generation: 0, open: true, devices, next: 0, measure_jobs: vec![] };
-        Self { inner: Mutex::new(inner), filled: Notify::new(), measure_job_added: Notify::new() }
+        let inner = Inner {
+            generation: 0,
+            open: true,
+            devices,
+            next: 0,
+            measure_jobs: vec![],
+        };
+        Self {
+            inner: Mutex::new(inner),
+            filled: Notify::new(),
+            measure_job_added: Notify::new(),
+        }
     }
 
-    /// Opens the queues for a new task, and returns its generation. Earlier tasks get no more commands.
+    /// Opens the queues for a new task, and returns its generation. Earlier tasks get no more
+    /// commands.
     pub(super) fn open(&self) -> u64 {
         let mut inner = self.inner.lock();
         inner.generation += 1;
@@ -122,8 +138,8 @@ impl CommandQueues {
         generation
     }
 
-    /// Closes the queues after a task has ended. Drops all queued commands, which fails their callers. Does nothing if there is a newer
-    /// task.
+    /// Closes the queues after a task has ended. Drops all queued commands, which fails their
+    /// callers. Does nothing if there is a newer task.
     pub(super) fn close(&self, generation: u64) {
         let mut inner = self.inner.lock();
         if inner.generation != generation {
@@ -149,12 +165,16 @@ impl CommandQueues {
         has_task
     }
 
-    /// Moves the commands of the unchanged devices to the empty queues of a bus that has not started.
+    /// Moves the commands of the unchanged devices to the empty queues of a bus that has not
+    /// started.
     pub(super) fn move_jobs(&self, next: &Self, unchanged: &UnchangedDevices) {
         let mut inner = self.inner.lock();
         for (&from, &to) in unchanged {
             let mut queue = std::mem::take(&mut inner.devices[from]);
-            queue.writes.iter_mut().for_each(|job| job.request.device = to);
+            queue
+                .writes
+                .iter_mut()
+                .for_each(|job| job.request.device = to);
             for job in &mut queue.reads {
                 if let Job::Read(job) = job {
                     job.device = to;
@@ -167,18 +187,31 @@ impl CommandQueues {
 
     /// Queues those measurements of a replaced bus that are for unchanged devices.
     pub(super) fn adopt_measure_jobs(&self, jobs: Vec<MeasureJob>, unchanged: &UnchangedDevices) {
-        let adopted = jobs.into_iter().filter_map(|job| Some(MeasureJob { device: *unchanged.get(&job.device)?, ..job }));
+        let adopted = jobs.into_iter().filter_map(|job| {
+            Some(MeasureJob {
+                device: *unchanged.get(&job.device)?,
+                ..job
+            })
+        });
         self.inner.lock().measure_jobs.extend(adopted);
     }
 
     /// Queues a write.
     pub(super) fn push_write(&self, job: WriteJob) -> Result<(), EnqueueError> {
-        self.push(job.request.device, |device_queue| &mut device_queue.writes, job)
+        self.push(
+            job.request.device,
+            |device_queue| &mut device_queue.writes,
+            job,
+        )
     }
 
     /// Queues a single read.
     pub(super) fn push_read(&self, job: ReadJob) -> Result<(), EnqueueError> {
-        self.push(job.device, |device_queue| &mut device_queue.reads, Job::Read(job))
+        self.push(
+            job.device,
+            |device_queue| &mut device_queue.reads,
+            Job::Read(job),
+        )
     }
 
     /// Queues a probe. A probe belongs to no device, so it uses the read queue of the first one.
@@ -192,7 +225,9 @@ impl CommandQueues {
         if !inner.open {
             return Err(EnqueueError::Closed);
         }
-        inner.measure_jobs.retain(|waiting| !waiting.reply.is_closed());
+        inner
+            .measure_jobs
+            .retain(|waiting| !waiting.reply.is_closed());
         if inner.measure_jobs.len() >= MEASURE_JOBS_MAX {
             return Err(EnqueueError::Full);
         }
@@ -215,8 +250,9 @@ impl CommandQueues {
     pub(super) fn take_measure_jobs(&self) -> Vec<MeasureJob> {
         let mut inner = self.inner.lock();
         let device = inner.measure_jobs.first().map(|job| job.device);
-        let (taken, others): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut inner.measure_jobs).into_iter().partition(|job| Some(job.device) == device);
+        let (taken, others): (Vec<_>, Vec<_>) = std::mem::take(&mut inner.measure_jobs)
+            .into_iter()
+            .partition(|job| Some(job.device) == device);
         inner.measure_jobs = others;
         taken
     }
@@ -231,7 +267,12 @@ impl CommandQueues {
         self.inner.lock().generation == generation
     }
 
-    fn push<T>(&self, device: usize, queue: impl FnOnce(&mut DeviceQueue) -> &mut VecDeque<T>, job: T) -> Result<(), EnqueueError> {
+    fn push<T>(
+        &self,
+        device: usize,
+        queue: impl FnOnce(&mut DeviceQueue) -> &mut VecDeque<T>,
+        job: T,
+    ) -> Result<(), EnqueueError> {
         let mut inner = self.inner.lock();
         if !inner.open {
             return Err(EnqueueError::Closed);
@@ -269,7 +310,11 @@ impl CommandQueues {
         let (first, count) = (inner.next, inner.devices.len());
         for device in (0..count).map(|i| (first + i) % count) {
             let device_queue = &mut inner.devices[device];
-            let job = device_queue.writes.pop_front().map(Job::Write).or_else(|| device_queue.reads.pop_front());
+            let job = device_queue
+                .writes
+                .pop_front()
+                .map(Job::Write)
+                .or_else(|| device_queue.reads.pop_front());
             if job.is_some() {
                 inner.next = device + 1;
                 return Ok(job);
@@ -280,7 +325,12 @@ impl CommandQueues {
 
     /// Returns the number of queued writes and single reads for each device.
     pub(super) fn depths(&self) -> Vec<(usize, usize)> {
-        self.inner.lock().devices.iter().map(|device_queue| (device_queue.writes.len(), device_queue.reads.len())).collect()
+        self.inner
+            .lock()
+            .devices
+            .iter()
+            .map(|device_queue| (device_queue.writes.len(), device_queue.reads.len()))
+            .collect()
     }
 }
 

@@ -10,15 +10,35 @@ type ReplyReceiver<T, E> = oneshot::Receiver<Result<T, E>>;
 fn write(device: usize) -> (WriteJob, ReplyReceiver<WriteReceipt, WriteError>) {
     let (reply, response) = oneshot::channel();
     let permit = Arc::new(SendPermit::new(Box::new(|| Ok(())), Arc::new(SystemClock)));
-    let request = WriteRequest { device, tag: 0, value: Value::U64(0), id: String::new(), step: None };
-    (WriteJob { request, tag: Name::new("a").unwrap(), permit, reply }, response)
+    let request = WriteRequest {
+        device,
+        tag: 0,
+        value: Value::U64(0),
+        id: String::new(),
+        step: None,
+    };
+    (
+        WriteJob {
+            request,
+            tag: Name::new("a").unwrap(),
+            permit,
+            reply,
+        },
+        response,
+    )
 }
 
 fn read(device: usize) -> ReadJob {
-    ReadJob { device, tag: 0, reply: oneshot::channel().0, shortfall: None }
+    ReadJob {
+        device,
+        tag: 0,
+        reply: oneshot::channel().0,
+        shortfall: None,
+    }
 }
 
-/// Takes the next command and describes it: `w0` is a write to device 0. Returns `None` if the call would block or there is a newer task.
+/// Takes the next command and describes it: `w0` is a write to device 0. Returns `None` if the call
+/// would block or there is a newer task.
 fn take(queues: &CommandQueues, generation: u64) -> Option<String> {
     match queues.take(generation).now_or_never()?? {
         Job::Write(job) => Some(format!("w{}", job.request.device)),
@@ -51,7 +71,10 @@ fn full_queue_affects_only_one_device_and_one_kind_of_command() {
         queues.push_write(write(0).0).unwrap();
     }
     assert_eq!(queues.push_write(write(0).0), Err(EnqueueError::Full));
-    assert_eq!((queues.push_write(write(1).0), queues.push_read(read(0))), (Ok(()), Ok(())));
+    assert_eq!(
+        (queues.push_write(write(1).0), queues.push_read(read(0))),
+        (Ok(()), Ok(()))
+    );
     assert_eq!(queues.depths(), [(QUEUE_LEN, 1), (1, 0)]);
 }
 
@@ -59,15 +82,26 @@ fn full_queue_affects_only_one_device_and_one_kind_of_command() {
 fn close_fails_queued_commands_and_refuses_new_ones_until_reopened() {
     let queues = CommandQueues::new(1);
     let (job, mut response) = write(0);
-    assert_eq!(queues.push_write(job), Ok(()), "commands are accepted before the first task starts");
+    assert_eq!(
+        queues.push_write(job),
+        Ok(()),
+        "commands are accepted before the first task starts"
+    );
     let first = queues.open();
     queues.close(first);
-    assert_eq!(response.try_recv(), Err(oneshot::error::TryRecvError::Closed));
+    assert_eq!(
+        response.try_recv(),
+        Err(oneshot::error::TryRecvError::Closed)
+    );
     assert_eq!(queues.push_write(write(0).0), Err(EnqueueError::Closed));
     let second = queues.open();
     queues.push_write(write(0).0).unwrap();
     queues.close(first);
-    assert_eq!(queues.depths(), [(1, 0)], "an old task must not close the queues of its successor");
+    assert_eq!(
+        queues.depths(),
+        [(1, 0)],
+        "an old task must not close the queues of its successor"
+    );
     assert_eq!(take(&queues, first), None, "an old task gets no commands");
     assert_eq!(take(&queues, second), Some("w0".into()));
 }

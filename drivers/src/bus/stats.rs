@@ -29,9 +29,18 @@ impl ErrorCounts {
     /// Increments the counter for the kind of `error`.
     pub(super) const fn count(&mut self, error: &DriverError) {
         let counter = match error {
-            DriverError::Transient { cause: TransientCause::Timeout, .. } => &mut self.timeout,
-            DriverError::Transient { cause: TransientCause::Unreachable, .. } => &mut self.unreachable,
-            DriverError::Transient { cause: TransientCause::Busy, .. } => &mut self.busy,
+            DriverError::Transient {
+                cause: TransientCause::Timeout,
+                ..
+            } => &mut self.timeout,
+            DriverError::Transient {
+                cause: TransientCause::Unreachable,
+                ..
+            } => &mut self.unreachable,
+            DriverError::Transient {
+                cause: TransientCause::Busy,
+                ..
+            } => &mut self.busy,
             DriverError::Protocol { .. } => &mut self.protocol,
             DriverError::Refused { .. } => &mut self.refused,
             DriverError::Permanent { .. } => &mut self.permanent,
@@ -43,7 +52,13 @@ impl ErrorCounts {
     /// Returns the sum of all counters.
     #[must_use]
     pub const fn total(&self) -> u64 {
-        self.timeout + self.unreachable + self.busy + self.protocol + self.refused + self.permanent + self.fenced
+        self.timeout
+            + self.unreachable
+            + self.busy
+            + self.protocol
+            + self.refused
+            + self.permanent
+            + self.fenced
     }
 }
 
@@ -64,26 +79,30 @@ pub struct QueueStats {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeviceStats {
     pub health: HealthState,
-    /// Whether the last request or connection attempt got no valid response. Until this run of the bus has read the device, that includes
-    /// earlier failures.
+    /// Whether the last request or connection attempt got no valid response. Until this run of the
+    /// bus has read the device, that includes earlier failures.
     pub is_failing: bool,
-    /// Whether the device is failing, and has had a timeout or several failures. A single crash of a driver does not count.
+    /// Whether the device is failing, and has had a timeout or several failures. A single crash of
+    /// a driver does not count.
     pub is_silent: bool,
     /// Requests sent to the device.
     pub requests: u64,
     /// Requests that failed, by kind.
     pub errors: ErrorCounts,
-    /// Requests that succeeded. The latest request is excluded because it may still fail, so this counter never decreases.
+    /// Requests that succeeded. The latest request is excluded because it may still fail, so this
+    /// counter never decreases.
     pub succeeded: u64,
     /// Polls that began late, by more than a tenth of their period.
     pub late: u64,
-    /// Polls that were skipped because the bus was busy. Polls omitted during a backoff are not counted.
+    /// Polls that were skipped because the bus was busy. Polls omitted during a backoff are not
+    /// counted.
     pub skipped: u64,
     /// Polls that took longer than their interval.
     pub overruns: u64,
     /// Writes whose response took longer than the device's `effect`.
     pub slow_writes: u64,
-    /// The interval of the device's fastest polls: the configured one, or a multiple of it while polls overrun.
+    /// The interval of the device's fastest polls: the configured one, or a multiple of it while
+    /// polls overrun.
     pub poll_interval_effective: Duration,
     pub queues: QueueStats,
     /// The message of the last error. It is kept after the device has recovered.
@@ -91,16 +110,25 @@ pub struct DeviceStats {
 }
 
 impl DeviceStats {
-    /// Records that a request or a connection attempt got no valid response. Call it before `is_failing` is updated.
+    /// Records that a request or a connection attempt got no valid response. Call it before
+    /// `is_failing` is updated.
     pub(super) const fn record_failure(&mut self, error: &DriverError) {
-        self.is_silent = self.is_failing || matches!(error, DriverError::Transient { cause: TransientCause::Timeout, .. });
+        self.is_silent = self.is_failing
+            || matches!(
+                error,
+                DriverError::Transient {
+                    cause: TransientCause::Timeout,
+                    ..
+                }
+            );
     }
 }
 
 /// The statistics of one bus.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BusStats {
-    /// The health of the connection. It stays online until an attempt to reopen the connection fails.
+    /// The health of the connection. It stays online until an attempt to reopen the connection
+    /// fails.
     pub link: HealthState,
     /// Whether an attempt to open the connection is in progress.
     pub is_connecting: bool,
@@ -122,26 +150,32 @@ impl BusStats {
     /// Returns the failed requests of all devices, by kind.
     #[must_use]
     pub fn errors(&self) -> ErrorCounts {
-        self.devices.values().map(|device| device.errors).fold(ErrorCounts::default(), |sum, device| ErrorCounts {
-            timeout: sum.timeout + device.timeout,
-            unreachable: sum.unreachable + device.unreachable,
-            busy: sum.busy + device.busy,
-            protocol: sum.protocol + device.protocol,
-            refused: sum.refused + device.refused,
-            permanent: sum.permanent + device.permanent,
-            fenced: sum.fenced + device.fenced,
-        })
+        self.devices.values().map(|device| device.errors).fold(
+            ErrorCounts::default(),
+            |sum, device| ErrorCounts {
+                timeout: sum.timeout + device.timeout,
+                unreachable: sum.unreachable + device.unreachable,
+                busy: sum.busy + device.busy,
+                protocol: sum.protocol + device.protocol,
+                refused: sum.refused + device.refused,
+                permanent: sum.permanent + device.permanent,
+                fenced: sum.fenced + device.fenced,
+            },
+        )
     }
 
     /// Returns the sum of the queue statistics of all devices.
     #[must_use]
     pub fn queues(&self) -> QueueStats {
-        self.devices.values().map(|device| device.queues).fold(QueueStats::default(), |sum, device| QueueStats {
-            writes: sum.writes + device.writes,
-            reads: sum.reads + device.reads,
-            writes_refused: sum.writes_refused + device.writes_refused,
-            reads_refused: sum.reads_refused + device.reads_refused,
-        })
+        self.devices.values().map(|device| device.queues).fold(
+            QueueStats::default(),
+            |sum, device| QueueStats {
+                writes: sum.writes + device.writes,
+                reads: sum.reads + device.reads,
+                writes_refused: sum.writes_refused + device.writes_refused,
+                reads_refused: sum.reads_refused + device.reads_refused,
+            },
+        )
     }
 
     /// Returns the number of late polls of all devices.

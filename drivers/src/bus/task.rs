@@ -1,7 +1,8 @@
-//! The main loop of a bus. Waits, performs the action that the scheduler chooses, and records the result.
+//! The main loop of a bus. Waits, performs the action that the scheduler chooses, and records the
+//! result.
 //!
-//! The order of requests, the retry times and the permission to write are all decided elsewhere. Polls are in `polls.rs`, and commands in
-//! `commands.rs`.
+//! The order of requests, the retry times and the permission to write are all decided elsewhere.
+//! Polls are in `polls.rs`, and commands in `commands.rs`.
 
 use super::confirmation::HeldResponse;
 use super::ending::KeptBus;
@@ -24,8 +25,8 @@ use labkeeper_model::site::DeviceSpec;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The maximum number of consecutive commands while a poll is due. One request in 33 is then a poll request. At 10 ms each, a value is read
-/// every 0.33 s even during a flood of commands.
+/// The maximum number of consecutive commands while a poll is due. One request in 33 is then a poll
+/// request. At 10 ms each, a value is read every 0.33 s even during a flood of commands.
 const COMMANDS_IN_A_ROW_MAX: u32 = 32;
 
 /// The state of one device during one run of the bus.
@@ -51,7 +52,8 @@ pub(super) struct BusLoop<D: Driver> {
     pub(super) devices: Vec<BusDevice>,
     pub(super) groups: Vec<PollGroup<D::Query>>,
     pub(super) heartbeats: Vec<Heartbeat>,
-    /// The responses that wait for a confirmation, oldest first. All are from one device and from the current connection.
+    /// The responses that wait for a confirmation, oldest first. All are from one device and from
+    /// the current connection.
     pub(super) held: Vec<HeldResponse>,
     pub(super) measurement: Option<Measurement<D::Query>>,
     pub(super) scheduler: Scheduler,
@@ -80,7 +82,8 @@ fn jitter() -> f64 {
 }
 
 impl<D: Driver> BusLoop<D> {
-    /// Prepares a run. If the bus polls fast and has a `phase`, its polls are shifted by it and aligned to the slots of the process.
+    /// Prepares a run. If the bus polls fast and has a `phase`, its polls are shifted by it and
+    /// aligned to the slots of the process.
     pub(super) fn new(driver: D, shared: Arc<BusShared>, phase: Option<f64>) -> Self {
         let devices = &shared.spec.devices;
         let at = now();
@@ -95,12 +98,29 @@ impl<D: Driver> BusLoop<D> {
             check: ResponseCheck::default(),
         };
         let bus_devices = devices.iter().map(bus_device).collect();
-        let heartbeats = devices.values().enumerate().filter_map(|(index, device)| Heartbeat::of(index, device, at)).collect();
-        let groups: Vec<_> = devices.values().enumerate().map(|(index, device)| PollGroup::for_device(&driver, index, device)).collect();
-        let is_fast = groups.iter().flatten().any(|group| group.interval <= FAST_POLL_MAX);
+        let heartbeats = devices
+            .values()
+            .enumerate()
+            .filter_map(|(index, device)| Heartbeat::of(index, device, at))
+            .collect();
+        let groups: Vec<_> = devices
+            .values()
+            .enumerate()
+            .map(|(index, device)| PollGroup::for_device(&driver, index, device))
+            .collect();
+        let is_fast = groups
+            .iter()
+            .flatten()
+            .any(|group| group.interval <= FAST_POLL_MAX);
         // The first poll is due immediately, because a new owner must read the hardware first.
-        let scheduler =
-            Scheduler::new(groups.iter().map(|device_groups| device_groups.iter().map(|group| (group.interval, group.step_count()))), at);
+        let scheduler = Scheduler::new(
+            groups.iter().map(|device_groups| {
+                device_groups
+                    .iter()
+                    .map(|group| (group.interval, group.step_count()))
+            }),
+            at,
+        );
         let mut scheduler = scheduler.with_keep_alive(D::RECEIVES_PUSHES);
         if let Some(phase) = phase.filter(|_| is_fast) {
             scheduler = scheduler.with_phase(phase).with_slots(*SLOT_ORIGIN);
@@ -126,9 +146,14 @@ impl<D: Driver> BusLoop<D> {
         }
     }
 
-    /// Runs until a newer generation supersedes this one, or until the driver reports a fault, which is returned. The future may be dropped
-    /// at any point to stop the bus.
-    pub(super) async fn run(mut self, generation: u64, progress: ProgressCallback, kept: Option<KeptBus>) -> Option<String>
+    /// Runs until a newer generation supersedes this one, or until the driver reports a fault,
+    /// which is returned. The future may be dropped at any point to stop the bus.
+    pub(super) async fn run(
+        mut self,
+        generation: u64,
+        progress: ProgressCallback,
+        kept: Option<KeptBus>,
+    ) -> Option<String>
     where
         D: 'static,
     {
@@ -154,8 +179,10 @@ impl<D: Driver> BusLoop<D> {
             progress();
             let at = now();
             let action = self.scheduler.next(at);
-            let takes_commands = matches!(action, BusAction::Wait { .. }) || self.commands_in_a_row < COMMANDS_IN_A_ROW_MAX;
-            let takes_priority_jobs = takes_commands || self.priority_jobs_in_a_row < COMMANDS_IN_A_ROW_MAX;
+            let takes_commands = matches!(action, BusAction::Wait { .. })
+                || self.commands_in_a_row < COMMANDS_IN_A_ROW_MAX;
+            let takes_priority_jobs =
+                takes_commands || self.priority_jobs_in_a_row < COMMANDS_IN_A_ROW_MAX;
             let may_measure = matches!(action, BusAction::Wait { .. }) || !self.has_measured;
             let is_measuring = self.measurement.is_some();
             let due = self.due(action, at);
@@ -181,11 +208,20 @@ impl<D: Driver> BusLoop<D> {
             }
             self.serve_backlog().await;
             self.report_undelivered();
-            // Pushed updates and polls without requests never wait, so yield explicitly to avoid blocking the thread.
+            // Pushed updates and polls without requests never wait, so yield explicitly to avoid
+            // blocking the thread.
             tokio::task::consume_budget().await;
-            if let Some(fault) = self.interruption.take().or_else(|| self.driver.take_fault()) {
+            if let Some(fault) = self
+                .interruption
+                .take()
+                .or_else(|| self.driver.take_fault())
+            {
                 let mut faults = self.shared.faults.lock();
-                *faults = if self.devices.iter().all(|device| device.has_polled_all_tags) { 0 } else { faults.saturating_add(1) };
+                *faults = if self.devices.iter().all(|device| device.has_polled_all_tags) {
+                    0
+                } else {
+                    faults.saturating_add(1)
+                };
                 return Some(fault);
             }
         }
@@ -193,10 +229,17 @@ impl<D: Driver> BusLoop<D> {
         None
     }
 
-    /// Returns when to perform the action. While the bus waits, that is at the latest when a heartbeat or a progress report is due.
+    /// Returns when to perform the action. While the bus waits, that is at the latest when a
+    /// heartbeat or a progress report is due.
     fn due(&self, action: BusAction, at: Instant) -> Instant {
-        let BusAction::Wait { until } = action else { return at };
-        self.heartbeats.iter().map(|heartbeat| heartbeat.due).chain(until).fold(at + PROGRESS_EVERY, Instant::min)
+        let BusAction::Wait { until } = action else {
+            return at;
+        };
+        self.heartbeats
+            .iter()
+            .map(|heartbeat| heartbeat.due)
+            .chain(until)
+            .fold(at + PROGRESS_EVERY, Instant::min)
     }
 
     async fn serve(&mut self, job: Job) {
@@ -216,7 +259,8 @@ impl<D: Driver> BusLoop<D> {
         self.has_measured = false;
         match action {
             BusAction::Wait { .. } => {}
-            // A failure has already been reported for all devices, and the scheduler decides when to retry.
+            // A failure has already been reported for all devices, and the scheduler decides when
+            // to retry.
             BusAction::Connect => drop(self.connect().await),
             // The next action will be to reconnect.
             BusAction::Read { .. } if self.was_closed_idle() => {}
@@ -224,13 +268,15 @@ impl<D: Driver> BusLoop<D> {
         }
     }
 
-    /// Performs the poll requests that are due, each at most once. Called between the steps of a long action, which would otherwise leave
-    /// time for only one request after each step.
+    /// Performs the poll requests that are due, each at most once. Called between the steps of a
+    /// long action, which would otherwise leave time for only one request after each step.
     pub(super) async fn poll_all_due(&mut self) {
         let at = now();
         let requests: usize = self.groups.iter().map(PollGroup::step_count).sum();
         for _ in 0..requests {
-            let action @ BusAction::Read { .. } = self.scheduler.next(at) else { break };
+            let action @ BusAction::Read { .. } = self.scheduler.next(at) else {
+                break;
+            };
             self.perform(action).await;
             while self.serve_priority_job().await || self.serve_backlog_batch().await {}
         }
@@ -238,7 +284,10 @@ impl<D: Driver> BusLoop<D> {
 
     /// Returns when the next request can be sent.
     pub(super) fn line_free_at(&self) -> Instant {
-        self.driver.quiet_until().into_iter().fold(now(), Instant::max)
+        self.driver
+            .quiet_until()
+            .into_iter()
+            .fold(now(), Instant::max)
     }
 
     /// Closes a connection that may lead to another device, and returns whether it has done so.
@@ -252,7 +301,8 @@ impl<D: Driver> BusLoop<D> {
         is_outdated
     }
 
-    /// Returns whether the connection has ended while it was idle, and discards it if so. This is not an error.
+    /// Returns whether the connection has ended while it was idle, and discards it if so. This is
+    /// not an error.
     pub(super) fn was_closed_idle(&mut self) -> bool {
         if self.close_if_address_is_outdated() {
             return true;
@@ -279,11 +329,17 @@ impl<D: Driver> BusLoop<D> {
         self.held.clear();
         self.shared.stats.lock().connects += 1;
         self.shared.stats.lock().is_connecting = true;
-        let peer = self.shared.spec.gate().map_or(self.shared.spec.address.as_str(), |(_, gate)| gate);
+        let peer = self
+            .shared
+            .spec
+            .gate()
+            .map_or(self.shared.spec.address.as_str(), |(_, gate)| gate);
         self.address_check.begin(peer).await;
         let outcome = match self.shared.may_connect() {
             Ok(()) => self.driver.connect().await,
-            Err(reason) => Err(DriverError::unreachable(format!("not allowed to connect: {reason}"))),
+            Err(reason) => Err(DriverError::unreachable(format!(
+                "not allowed to connect: {reason}"
+            ))),
         };
         match &outcome {
             Ok(()) => self.on_connected(),
@@ -297,7 +353,11 @@ impl<D: Driver> BusLoop<D> {
         self.scheduler.record_connect(now());
         self.shared.stats.lock().link = self.scheduler.link_health();
         for (i, device) in self.devices.iter_mut().enumerate() {
-            (device.is_handshake_done, device.is_fence_claimed, device.offline) = (false, false, None);
+            (
+                device.is_handshake_done,
+                device.is_fence_claimed,
+                device.offline,
+            ) = (false, false, None);
             self.shared.last_values.lock().mark_pushed_stale(i);
         }
         self.mark_connected();
@@ -306,9 +366,13 @@ impl<D: Driver> BusLoop<D> {
     pub(super) fn mark_connected(&self) {
         let (at, has_gate) = (self.shared.clock.now(), self.shared.spec.gate().is_some());
         for device in &self.devices {
-            self.shared.milestones.mark_reached(&device.name, |m| &mut m.connected_at, at);
+            self.shared
+                .milestones
+                .mark_reached(&device.name, |m| &mut m.connected_at, at);
             if has_gate {
-                self.shared.milestones.mark_reached(&device.name, |m| &mut m.claimed_at, at);
+                self.shared
+                    .milestones
+                    .mark_reached(&device.name, |m| &mut m.claimed_at, at);
             }
         }
         tracing::debug!(devices = ?self.names(), "connected");
@@ -322,7 +386,10 @@ impl<D: Driver> BusLoop<D> {
         stats.last_connect_error = Some(error.to_string());
         drop(stats);
         for index in 0..self.devices.len() {
-            self.shared.last_values.lock().report_device_failure(index, error);
+            self.shared
+                .last_values
+                .lock()
+                .report_device_failure(index, error);
             self.record_if_fenced(index, error);
             self.update_stats(index, |device_stats| {
                 device_stats.record_failure(error);
@@ -331,35 +398,58 @@ impl<D: Driver> BusLoop<D> {
         }
     }
 
-    /// Handles a missing or invalid response: marks all tags of the device as bad and starts its backoff.
-    pub(super) fn on_device_failed(&mut self, device: usize, error: &DriverError, started: Instant) {
+    /// Handles a missing or invalid response: marks all tags of the device as bad and starts its
+    /// backoff.
+    pub(super) fn on_device_failed(
+        &mut self,
+        device: usize,
+        error: &DriverError,
+        started: Instant,
+    ) {
         // The gap must start before the bad samples.
         self.report_undelivered();
         self.held.clear();
         self.devices[device].check.has_responded = false;
-        self.shared.last_values.lock().report_device_failure(device, error);
+        self.shared
+            .last_values
+            .lock()
+            .report_device_failure(device, error);
         self.record_if_fenced(device, error);
-        self.scheduler.record_failure(device, started, self.line_free_at(), jitter());
+        self.scheduler
+            .record_failure(device, started, self.line_free_at(), jitter());
         if !self.driver.is_connected() {
             self.scheduler.record_disconnect(now());
         }
-        if let Some(stats) = self.shared.stats.lock().devices.get_mut(&self.devices[device].name) {
+        if let Some(stats) = self
+            .shared
+            .stats
+            .lock()
+            .devices
+            .get_mut(&self.devices[device].name)
+        {
             stats.record_failure(error);
         }
         self.count_error(device, error);
     }
 
-    /// Records the fenced milestone if the error shows a newer owner. The owner watches this milestone.
+    /// Records the fenced milestone if the error shows a newer owner. The owner watches this
+    /// milestone.
     fn record_if_fenced(&self, device: usize, error: &DriverError) {
         if matches!(error, DriverError::Fenced { .. }) {
-            self.shared.milestones.mark_reached(&self.devices[device].name, |m| &mut m.fenced_at, self.shared.clock.now());
+            self.shared.milestones.mark_reached(
+                &self.devices[device].name,
+                |m| &mut m.fenced_at,
+                self.shared.clock.now(),
+            );
         }
     }
 
     pub(super) fn count_request(&self, device: usize) {
         self.shared.stats.lock().requests += 1;
         self.update_stats(device, |stats| {
-            stats.succeeded = stats.succeeded.max(stats.requests.saturating_sub(stats.errors.total()));
+            stats.succeeded = stats
+                .succeeded
+                .max(stats.requests.saturating_sub(stats.errors.total()));
             stats.requests += 1;
         });
     }
@@ -375,22 +465,36 @@ impl<D: Driver> BusLoop<D> {
     pub(super) fn update_stats(&self, index: usize, change: impl FnOnce(&mut DeviceStats)) {
         let name = &self.devices[index].name;
         let mut stats = self.shared.stats.lock();
-        let Some(device) = stats.devices.get_mut(name) else { return };
+        let Some(device) = stats.devices.get_mut(name) else {
+            return;
+        };
         change(device);
-        device.is_failing = self.scheduler.is_failing(index) || (device.is_failing && !self.devices[index].has_polled_all_tags);
+        device.is_failing = self.scheduler.is_failing(index)
+            || (device.is_failing && !self.devices[index].has_polled_all_tags);
         device.is_silent &= device.is_failing;
-        // Each run resets the health, and the supervisor never quarantines a driver whose failures are far apart. Repeated faults must
-        // therefore mark the device as offline here.
-        let keeps_failing = !self.devices[index].has_polled_all_tags && *self.shared.faults.lock() >= OFFLINE_AFTER;
-        let health = if keeps_failing { HealthState::Offline } else { self.scheduler.health(index) };
+        // Each run resets the health, and the supervisor never quarantines a driver whose failures
+        // are far apart. Repeated faults must therefore mark the device as offline here.
+        let keeps_failing =
+            !self.devices[index].has_polled_all_tags && *self.shared.faults.lock() >= OFFLINE_AFTER;
+        let health = if keeps_failing {
+            HealthState::Offline
+        } else {
+            self.scheduler.health(index)
+        };
         if device.health != health {
-            let (previous, last_error) = (device.health.as_str(), device.last_error.as_deref().unwrap_or("none"));
+            let (previous, last_error) = (
+                device.health.as_str(),
+                device.last_error.as_deref().unwrap_or("none"),
+            );
             tracing::info!(device = %name, was = previous, health = health.as_str(), last_error, "health changed");
             device.health = health;
         }
     }
 
     fn names(&self) -> Vec<&str> {
-        self.devices.iter().map(|device| device.name.as_str()).collect()
+        self.devices
+            .iter()
+            .map(|device| device.name.as_str())
+            .collect()
     }
 }

@@ -1,21 +1,27 @@
 //! A timer that wakes a bus precisely when its poll is due.
 //!
-//! tokio rounds a deadline up to the next millisecond, and then rounds its wait up again, so it can be up to 2 ms late. A bus that polls
-//! fast also uses a kernel timer (timerfd), which wakes it within about 0.1 ms. The tokio timer stays active too: tests can pause it, and
-//! it is the fallback if no file descriptor is available.
+//! tokio rounds a deadline up to the next millisecond, and then rounds its wait up again, so it can
+//! be up to 2 ms late. A bus that polls fast also uses a kernel timer (timerfd), which wakes it
+//! within about 0.1 ms. The tokio timer stays active too: tests can pause it, and it is the
+//! fallback if no file descriptor is available.
 
-use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime};
+use rustix::time::{
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
+    timerfd_settime,
+};
 use std::os::fd::OwnedFd;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// The longest interval that uses the kernel timer. For longer intervals, 2 ms is less than 1 %, which is not worth a file descriptor.
+/// The longest interval that uses the kernel timer. For longer intervals, 2 ms is less than 1 %,
+/// which is not worth a file descriptor.
 pub(super) const FAST_POLL_MAX: Duration = Duration::from_millis(200);
 
-/// The origin of the slots in which fast buses poll. All buses of the process use it, so that several of them share each wake-up. Waking
-/// an idle process costs about as much processor time as a poll.
+/// The origin of the slots in which fast buses poll. All buses of the process use it, so that
+/// several of them share each wake-up. Waking an idle process costs about as much processor time as
+/// a poll.
 pub(super) static SLOT_ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Reads tokio's monotonic clock, which a test can pause.
@@ -33,13 +39,18 @@ impl Timer {
     )]
     pub(super) fn new(is_fast: bool) -> Self {
         let exact = || {
-            let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC).ok()?;
+            let timer = timerfd_create(
+                TimerfdClockId::Monotonic,
+                TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC,
+            )
+            .ok()?;
             AsyncFd::with_interest(timer, Interest::READABLE).ok()
         };
         Self(is_fast.then(exact).flatten())
     }
 
-    /// Waits until `deadline`. It may return early after a cancelled wait, so the caller must check the clock.
+    /// Waits until `deadline`. It may return early after a cancelled wait, so the caller must check
+    /// the clock.
     pub(super) async fn until(&self, deadline: Instant) {
         let wait = deadline.saturating_duration_since(now());
         if wait.is_zero() {
@@ -54,7 +65,10 @@ impl Timer {
 
     async fn wait_precisely(&self, wait: Duration) -> Option<()> {
         let timer = self.0.as_ref()?;
-        let one_shot = Itimerspec { it_interval: Timespec::default(), it_value: wait.try_into().ok()? };
+        let one_shot = Itimerspec {
+            it_interval: Timespec::default(),
+            it_value: wait.try_into().ok()?,
+        };
         // Setting the timer resets its expiration count, so it need not be read.
         timerfd_settime(timer, TimerfdTimerFlags::empty(), &one_shot).ok()?;
         timer.readable().await.ok()?.clear_ready();
@@ -72,7 +86,10 @@ mod tests {
         let wait = Duration::from_micros(1_500);
         for _ in 0..3 {
             let started = Instant::now();
-            assert_eq!(tokio::time::timeout(Duration::from_secs(20), timer.wait_precisely(wait)).await, Ok(Some(())));
+            assert_eq!(
+                tokio::time::timeout(Duration::from_secs(20), timer.wait_precisely(wait)).await,
+                Ok(Some(()))
+            );
             assert!(started.elapsed() >= wait);
         }
     }

@@ -1,6 +1,7 @@
 //! Records recent writes with their epoch, session and timing, for incident analysis and tests.
 //!
-//! An entry is added when its [`PendingWrite`] is dropped. A bus that is stopped in the middle of a write therefore also leaves an entry.
+//! An entry is added when its [`PendingWrite`] is dropped. A bus that is stopped in the middle of a
+//! write therefore also leaves an entry.
 //!
 //! The written values are not recorded.
 
@@ -11,8 +12,9 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The maximum number of entries. At about 150 bytes each, that is 40 kB for a bus that writes, and 40 MB for a thousand buses. At one
-/// write a second, the trace covers four minutes. Every entry is also logged at debug level.
+/// The maximum number of entries. At about 150 bytes each, that is 40 kB for a bus that writes, and
+/// 40 MB for a thousand buses. At one write a second, the trace covers four minutes. Every entry is
+/// also logged at debug level.
 pub const ENTRIES_MAX: usize = 256;
 
 /// The outcome of a write.
@@ -72,7 +74,15 @@ impl WriteTrace {
     }
 
     fn append(&self, entry: WriteEntry) {
-        let WriteEntry { device, tag, epoch, session, checked_boot_ns: checked, sent_boot_ns: sent, .. } = &entry;
+        let WriteEntry {
+            device,
+            tag,
+            epoch,
+            session,
+            checked_boot_ns: checked,
+            sent_boot_ns: sent,
+            ..
+        } = &entry;
         let tag = tag.as_ref().map(Name::as_str);
         let acknowledged = entry.acknowledged_boot_ns;
         tracing::debug!(%device, tag, epoch = epoch.0, session = session.0, checked, sent, acknowledged, fate = ?entry.status, "write");
@@ -92,23 +102,38 @@ pub(super) struct PendingWrite {
 }
 
 impl PendingWrite {
-    /// Starts to trace a write. If this is dropped before [`Self::end`], the status is derived from the send permit.
-    pub(super) const fn begin(trace: Arc<WriteTrace>, permit: Arc<SendPermit>, entry: WriteEntry) -> Self {
-        Self { trace, permit, entry: Some(entry) }
+    /// Starts to trace a write. If this is dropped before [`Self::end`], the status is derived from
+    /// the send permit.
+    pub(super) const fn begin(
+        trace: Arc<WriteTrace>,
+        permit: Arc<SendPermit>,
+        entry: WriteEntry,
+    ) -> Self {
+        Self {
+            trace,
+            permit,
+            entry: Some(entry),
+        }
     }
 
     /// Ends the write at the given time, in ns of the boot clock.
     pub(super) fn end(mut self, status: WriteStatus, at_boot_ns: u64) {
         if let Some(entry) = &mut self.entry {
-            (entry.status, entry.acknowledged_boot_ns) = (status, (status == WriteStatus::Acknowledged).then_some(at_boot_ns));
+            (entry.status, entry.acknowledged_boot_ns) = (
+                status,
+                (status == WriteStatus::Acknowledged).then_some(at_boot_ns),
+            );
         }
     }
 }
 
 impl Drop for PendingWrite {
     fn drop(&mut self) {
-        let Some(mut entry) = self.entry.take() else { return };
-        (entry.checked_boot_ns, entry.sent_boot_ns) = (self.permit.checked_ns(), self.permit.sent_ns());
+        let Some(mut entry) = self.entry.take() else {
+            return;
+        };
+        (entry.checked_boot_ns, entry.sent_boot_ns) =
+            (self.permit.checked_ns(), self.permit.sent_ns());
         if entry.status == WriteStatus::Unknown && entry.sent_boot_ns.is_none() {
             entry.status = WriteStatus::NotSent;
         }
@@ -133,7 +158,10 @@ mod tests {
             acknowledged_boot_ns: None,
             status: WriteStatus::Unknown,
         };
-        (Arc::clone(&permit), PendingWrite::begin(Arc::clone(trace), permit, entry))
+        (
+            Arc::clone(&permit),
+            PendingWrite::begin(Arc::clone(trace), permit, entry),
+        )
     }
 
     #[test]
@@ -148,8 +176,19 @@ mod tests {
         assert!(permit.check());
         permit.mark_sent();
         done.end(WriteStatus::Acknowledged, SystemClock.boot_ns());
-        let statuses: Vec<(Epoch, WriteStatus)> = trace.entries().iter().map(|entry| (entry.epoch, entry.status)).collect();
-        assert_eq!(statuses, [(Epoch(1), WriteStatus::NotSent), (Epoch(2), WriteStatus::Unknown), (Epoch(3), WriteStatus::Acknowledged)]);
+        let statuses: Vec<(Epoch, WriteStatus)> = trace
+            .entries()
+            .iter()
+            .map(|entry| (entry.epoch, entry.status))
+            .collect();
+        assert_eq!(
+            statuses,
+            [
+                (Epoch(1), WriteStatus::NotSent),
+                (Epoch(2), WriteStatus::Unknown),
+                (Epoch(3), WriteStatus::Acknowledged)
+            ]
+        );
         let last = trace.entries().remove(2);
         assert!(last.checked_boot_ns.is_some() && last.checked_boot_ns <= last.sent_boot_ns);
         assert!(last.sent_boot_ns <= last.acknowledged_boot_ns);
@@ -161,6 +200,9 @@ mod tests {
         let max = ENTRIES_MAX as u64;
         (0..max + 3).for_each(|epoch| drop(begin_write(&trace, Epoch(epoch))));
         let retained: Vec<Epoch> = trace.entries().iter().map(|entry| entry.epoch).collect();
-        assert_eq!((retained.len(), retained[0], retained[retained.len() - 1]), (ENTRIES_MAX, Epoch(3), Epoch(max + 2)));
+        assert_eq!(
+            (retained.len(), retained[0], retained[retained.len() - 1]),
+            (ENTRIES_MAX, Epoch(3), Epoch(max + 2))
+        );
     }
 }

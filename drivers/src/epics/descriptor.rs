@@ -10,7 +10,8 @@ use futures::future::BoxFuture;
 use labkeeper_model::site::DeviceSpec;
 use std::net::{IpAddr, SocketAddr};
 
-/// The PVs that are searched for to find an IOC. They fit into one datagram, and one existing PV among them is enough.
+/// The PVs that are searched for to find an IOC. They fit into one datagram, and one existing PV
+/// among them is enough.
 const SEARCHED_PVS_MAX: usize = 10;
 
 pub(crate) struct Epics;
@@ -21,16 +22,37 @@ impl Descriptor for Epics {
         parts.open(move |spec, link| EpicsDriver::new(spec, link, site))
     }
 
-    fn locate<'a>(&self, device: &'a DeviceSpec, source: Option<IpAddr>) -> BoxFuture<'a, Vec<SocketAddr>> {
-        let pvs: Vec<&str> = device.tags.values().filter_map(|tag| tag.source.variable()?.pv.as_deref()).take(SEARCHED_PVS_MAX).collect();
-        Box::pin(async move { super::server_address(&device.address, source, &pvs).await.into_iter().collect() })
+    fn locate<'a>(
+        &self,
+        device: &'a DeviceSpec,
+        source: Option<IpAddr>,
+    ) -> BoxFuture<'a, Vec<SocketAddr>> {
+        let pvs: Vec<&str> = device
+            .tags
+            .values()
+            .filter_map(|tag| tag.source.variable()?.pv.as_deref())
+            .take(SEARCHED_PVS_MAX)
+            .collect();
+        Box::pin(async move {
+            super::server_address(&device.address, source, &pvs)
+                .await
+                .into_iter()
+                .collect()
+        })
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
-        Capabilities { echoes_setpoints: true, has_login: true, ..Capabilities::of_instrument(device) }
+        Capabilities {
+            echoes_setpoints: true,
+            has_login: true,
+            ..Capabilities::of_instrument(device)
+        }
     }
 
-    fn browse<'a>(&self, request: &'a BrowseRequest) -> BoxFuture<'a, Result<Catalog, DriverError>> {
+    fn browse<'a>(
+        &self,
+        request: &'a BrowseRequest,
+    ) -> BoxFuture<'a, Result<Catalog, DriverError>> {
         Box::pin(super::browse(request))
     }
 }

@@ -1,11 +1,13 @@
-//! The driver for EPICS IOCs and gateways, over Channel Access. The crate `labkeeper-epics` encodes the messages.
+//! The driver for EPICS IOCs and gateways, over Channel Access. The crate `labkeeper-epics` encodes
+//! the messages.
 //!
 //! ```text
 //!   driver.rs, browse.rs ──┬── circuit.rs ── locate.rs   the connection to one server, and the search for it
 //!                          └── value.rs                  responses -> readings, setpoints -> writes      (pure)
 //! ```
 //!
-//! Tags are polled, because a record's monitor is silent within its deadband. The `EPICS_*` environment variables are never read.
+//! Tags are polled, because a record's monitor is silent within its deadband. The `EPICS_*`
+//! environment variables are never read.
 
 mod browse;
 mod circuit;

@@ -1,4 +1,5 @@
-//! Completes the import of motor records with their readback, their stop action and their "done" flag.
+//! Completes the import of motor records with their readback, their stop action and their "done"
+//! flag.
 
 use super::browse::describe;
 use crate::driver::{DriverError, Reading};
@@ -13,19 +14,39 @@ const TOLERANCE_FIELDS: [&str; 2] = ["RDBD", "MRES"];
 /// The rounding error of the conversion between steps and user coordinates, with a wide margin.
 const RELATIVE_TOLERANCE: f64 = 1e-12;
 
-/// Finds the motor records among the variables, and adds their missing fields. The suggested names lack the first `prefix` bytes.
-pub(super) async fn complete(request: &BrowseRequest, catalog: &mut Catalog, prefix: usize) -> Result<(), DriverError> {
-    let flags: Vec<String> = catalog.variables.iter().filter_map(record).map(|record| format!("{record}.DMOV")).collect();
+/// Finds the motor records among the variables, and adds their missing fields. The suggested names
+/// lack the first `prefix` bytes.
+pub(super) async fn complete(
+    request: &BrowseRequest,
+    catalog: &mut Catalog,
+    prefix: usize,
+) -> Result<(), DriverError> {
+    let flags: Vec<String> = catalog
+        .variables
+        .iter()
+        .filter_map(record)
+        .map(|record| format!("{record}.DMOV"))
+        .collect();
     if flags.is_empty() {
         return Ok(());
     }
     let flags = describe(request, &flags).await?.variables;
-    let motors: Vec<&str> = flags.iter().filter_map(|flag| flag.name.strip_suffix(".DMOV")).collect();
+    let motors: Vec<&str> = flags
+        .iter()
+        .filter_map(|flag| flag.name.strip_suffix(".DMOV"))
+        .collect();
     if motors.is_empty() {
         return Ok(());
     }
-    let names: Vec<String> =
-        motors.iter().flat_map(|motor| FIELDS.iter().chain(&TOLERANCE_FIELDS).map(move |field| format!("{motor}.{field}"))).collect();
+    let names: Vec<String> = motors
+        .iter()
+        .flat_map(|motor| {
+            FIELDS
+                .iter()
+                .chain(&TOLERANCE_FIELDS)
+                .map(move |field| format!("{motor}.{field}"))
+        })
+        .collect();
     let mut fields = describe(request, &names).await?.variables;
     for motor in motors {
         link(catalog, motor, &motor[prefix..], &mut fields);
@@ -36,7 +57,8 @@ pub(super) async fn complete(request: &BrowseRequest, catalog: &mut Catalog, pre
 /// Returns the record's name if a variable could be the target of a motor.
 fn record(variable: &Variable) -> Option<&str> {
     let pv = variable.tag.source.variable()?.name();
-    let is_candidate = variable.tag.value_type == ValueType::F64 && variable.tag.access.is_writable();
+    let is_candidate =
+        variable.tag.value_type == ValueType::F64 && variable.tag.access.is_writable();
     super::browse::record(pv).filter(|_| is_candidate)
 }
 
@@ -53,34 +75,71 @@ fn link(catalog: &mut Catalog, motor: &str, stem: &str, fields: &mut Vec<Variabl
     });
     let tolerance = tolerances.into_iter().flatten().fold(0.0, f64::max);
     let [readback, done, stop] = FIELDS.map(|field| add(catalog, take(field)?, stem, field));
-    let Some(target) = catalog.variables.iter_mut().find(|variable| record(variable) == Some(motor)) else { return };
+    let Some(target) = catalog
+        .variables
+        .iter_mut()
+        .find(|variable| record(variable) == Some(motor))
+    else {
+        return;
+    };
     let timeout = TagSpec::MOVE_TIMEOUT_DEFAULT;
-    target.tag.verify = readback.map(|readback| Verify { readback, tolerance, relative: RELATIVE_TOLERANCE, timeout });
-    (target.tag.stop, target.tag.done) = (stop, done.map(|tag| Done { tag, equals: vec![] }));
+    target.tag.verify = readback.map(|readback| Verify {
+        readback,
+        tolerance,
+        relative: RELATIVE_TOLERANCE,
+        timeout,
+    });
+    (target.tag.stop, target.tag.done) = (
+        stop,
+        done.map(|tag| Done {
+            tag,
+            equals: vec![],
+        }),
+    );
 }
 
-/// Adds a field, or replaces it if the user has listed it. Returns its suggested name, which is valid and unique.
-pub(super) fn add(catalog: &mut Catalog, mut variable: Variable, stem: &str, field: &str) -> Option<Name> {
+/// Adds a field, or replaces it if the user has listed it. Returns its suggested name, which is
+/// valid and unique.
+pub(super) fn add(
+    catalog: &mut Catalog,
+    mut variable: Variable,
+    stem: &str,
+    field: &str,
+) -> Option<Name> {
     let is_stop = field == "STOP";
     if is_stop && !variable.tag.access.is_writable() {
         return None;
     }
     let tag = &mut variable.tag;
-    (tag.access, tag.action, tag.limits) = (if is_stop { Access::Write } else { Access::Read }, is_stop.then(ActionSpec::default), None);
+    (tag.access, tag.action, tag.limits) = (
+        if is_stop { Access::Write } else { Access::Read },
+        is_stop.then(ActionSpec::default),
+        None,
+    );
     // `done` would need `equals` for a flag with labels.
     if field != "RBV" {
         tag.labels.0.clear();
     }
-    catalog.variables.retain(|other| other.tag.source != variable.tag.source);
+    catalog
+        .variables
+        .retain(|other| other.tag.source != variable.tag.source);
     // The import drops the underscores at the end, and keeps the end of a long name.
-    let mut suggestion = format!("{stem}_{field}").replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    let mut suggestion =
+        format!("{stem}_{field}").replace(|c: char| !c.is_ascii_alphanumeric(), "_");
     let name = loop {
         let name = (0..suggestion.len()).find_map(|start| Name::new(&suggestion[start..]).ok())?;
-        if catalog.variables.iter().all(|other| other.name != name.as_str()) {
+        if catalog
+            .variables
+            .iter()
+            .all(|other| other.name != name.as_str())
+        {
             break name;
         }
         suggestion.push('_');
     };
-    catalog.variables.push(Variable { name: name.to_string(), ..variable });
+    catalog.variables.push(Variable {
+        name: name.to_string(),
+        ..variable
+    });
     Some(name)
 }

@@ -1,4 +1,5 @@
-//! Pairs each imported setpoint `X` with its readback `X_RBV`, as areaDetector and many other IOCs name it.
+//! Pairs each imported setpoint `X` with its readback `X_RBV`, as areaDetector and many other IOCs
+//! name it.
 
 use super::browse::{describe, record};
 use super::motor::add;
@@ -8,7 +9,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const SUFFIX: &str = "_RBV";
-/// Covers a device that stores single precision. `PREC` is not used, because a small setpoint would then be verified by a reading of 0.
+/// Covers a device that stores single precision. `PREC` is not used, because a small setpoint would
+/// then be verified by a reading of 0.
 const RELATIVE_TOLERANCE: f64 = 1e-6;
 /// The slowest standard scan of a record takes 10 s, and a poll must follow it.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -21,14 +23,24 @@ fn record_of(variable: &Variable) -> Option<&str> {
 
 /// Returns the name that the readback of a variable would have, if the variable is a setpoint.
 fn readback_name(variable: &Variable) -> Option<String> {
-    let name = record_of(variable).filter(|name| variable.tag.access.is_writable() && !name.ends_with(SUFFIX))?;
+    let name = record_of(variable)
+        .filter(|name| variable.tag.access.is_writable() && !name.ends_with(SUFFIX))?;
     Some(format!("{name}{SUFFIX}"))
 }
 
 /// Adds the readbacks that the user has not listed.
 pub(super) async fn find(request: &BrowseRequest, catalog: &mut Catalog) {
-    let listed: BTreeSet<&str> = request.names.iter().filter_map(|name| record(name.trim_end_matches(['$', '.']))).collect();
-    let names: Vec<String> = catalog.variables.iter().filter_map(readback_name).filter(|name| !listed.contains(name.as_str())).collect();
+    let listed: BTreeSet<&str> = request
+        .names
+        .iter()
+        .filter_map(|name| record(name.trim_end_matches(['$', '.'])))
+        .collect();
+    let names: Vec<String> = catalog
+        .variables
+        .iter()
+        .filter_map(readback_name)
+        .filter(|name| !listed.contains(name.as_str()))
+        .collect();
     if names.is_empty() {
         return;
     }
@@ -40,36 +52,69 @@ pub(super) async fn find(request: &BrowseRequest, catalog: &mut Catalog) {
                 catalog.variables.push(variable);
             }
         }
-        Err(error) => {
-            catalog.warnings.push((format!("*{SUFFIX}"), format!("the search for readbacks failed ({error}); list them by name")))
-        }
+        Err(error) => catalog.warnings.push((
+            format!("*{SUFFIX}"),
+            format!("the search for readbacks failed ({error}); list them by name"),
+        )),
     }
 }
 
-/// Names each readback in its setpoint, and makes it read-only. The suggested names lack the first `prefix` bytes.
+/// Names each readback in its setpoint, and makes it read-only. The suggested names lack the first
+/// `prefix` bytes.
 pub(super) fn pair(catalog: &mut Catalog, prefix: usize) {
-    let position = |catalog: &Catalog, name: &str| catalog.variables.iter().position(|variable| record_of(variable) == Some(name));
+    let position = |catalog: &Catalog, name: &str| {
+        catalog
+            .variables
+            .iter()
+            .position(|variable| record_of(variable) == Some(name))
+    };
     let records: BTreeSet<&str> = catalog.variables.iter().filter_map(record_of).collect();
-    let names: Vec<String> = catalog.variables.iter().filter_map(readback_name).filter(|name| records.contains(name.as_str())).collect();
+    let names: Vec<String> = catalog
+        .variables
+        .iter()
+        .filter_map(readback_name)
+        .filter(|name| records.contains(name.as_str()))
+        .collect();
     for name in names {
         let target = &name[..name.len() - SUFFIX.len()];
-        let Some((setpoint, readback)) = position(catalog, target).zip(position(catalog, &name)) else { continue };
-        let Some(relative) = relative_tolerance(&catalog.variables[setpoint].tag, &catalog.variables[readback].tag) else {
-            catalog.warnings.push((target.to_owned(), format!("{name} has another type or unit; name the readback in verify")));
+        let Some((setpoint, readback)) = position(catalog, target).zip(position(catalog, &name))
+        else {
+            continue;
+        };
+        let Some(relative) = relative_tolerance(
+            &catalog.variables[setpoint].tag,
+            &catalog.variables[readback].tag,
+        ) else {
+            catalog.warnings.push((
+                target.to_owned(),
+                format!("{name} has another type or unit; name the readback in verify"),
+            ));
             continue;
         };
         let variable = catalog.variables.remove(readback);
-        let readback = add(catalog, variable, target.get(prefix..).unwrap_or(target), "RBV");
+        let readback = add(
+            catalog,
+            variable,
+            target.get(prefix..).unwrap_or(target),
+            "RBV",
+        );
         if let Some((setpoint, readback)) = position(catalog, target).zip(readback) {
-            catalog.variables[setpoint].tag.verify = Some(Verify { readback, tolerance: 0.0, relative, timeout: TIMEOUT });
+            catalog.variables[setpoint].tag.verify = Some(Verify {
+                readback,
+                tolerance: 0.0,
+                relative,
+                timeout: TIMEOUT,
+            });
         }
     }
 }
 
 /// Returns `None` if the values of the two tags cannot be compared.
 fn relative_tolerance(setpoint: &TagSpec, readback: &TagSpec) -> Option<f64> {
-    let have_same_unit = setpoint.unit == readback.unit || setpoint.unit.is_empty() || readback.unit.is_empty();
-    let have_same_kind = readback.array.is_none() && setpoint.value_type.is_number() == readback.value_type.is_number();
+    let have_same_unit =
+        setpoint.unit == readback.unit || setpoint.unit.is_empty() || readback.unit.is_empty();
+    let have_same_kind = readback.array.is_none()
+        && setpoint.value_type.is_number() == readback.value_type.is_number();
     let is_real = matches!(setpoint.value_type, ValueType::F32 | ValueType::F64);
     (have_same_unit && have_same_kind).then_some(if is_real { RELATIVE_TOLERANCE } else { 0.0 })
 }

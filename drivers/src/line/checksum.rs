@@ -19,12 +19,30 @@ enum Algorithm {
 const ALGORITHMS: [(&str, Algorithm); 8] = [
     ("sum", Algorithm::Bits8(sum)),
     ("lrc", Algorithm::Bits8(|data| sum(data).wrapping_neg())),
-    ("xor", Algorithm::Bits8(|data| data.iter().fold(0, |xor: u8, byte| xor ^ byte))),
-    ("crc8-smbus", Algorithm::Bits8(|data| CRC8_SMBUS.checksum(data))),
-    ("crc8-maxim", Algorithm::Bits8(|data| CRC8_MAXIM.checksum(data))),
-    ("crc16-modbus", Algorithm::Bits16(|data| CRC16_MODBUS.checksum(data))),
-    ("crc16-xmodem", Algorithm::Bits16(|data| CRC16_XMODEM.checksum(data))),
-    ("crc16-ccitt-false", Algorithm::Bits16(|data| CRC16_CCITT_FALSE.checksum(data))),
+    (
+        "xor",
+        Algorithm::Bits8(|data| data.iter().fold(0, |xor: u8, byte| xor ^ byte)),
+    ),
+    (
+        "crc8-smbus",
+        Algorithm::Bits8(|data| CRC8_SMBUS.checksum(data)),
+    ),
+    (
+        "crc8-maxim",
+        Algorithm::Bits8(|data| CRC8_MAXIM.checksum(data)),
+    ),
+    (
+        "crc16-modbus",
+        Algorithm::Bits16(|data| CRC16_MODBUS.checksum(data)),
+    ),
+    (
+        "crc16-xmodem",
+        Algorithm::Bits16(|data| CRC16_XMODEM.checksum(data)),
+    ),
+    (
+        "crc16-ccitt-false",
+        Algorithm::Bits16(|data| CRC16_CCITT_FALSE.checksum(data)),
+    ),
 ];
 
 fn sum(data: &[u8]) -> u8 {
@@ -42,14 +60,29 @@ impl Checksum {
     /// Looks up the configured algorithm. The error is a message for users.
     pub(super) fn new(spec: &LineChecksum) -> Result<Self, String> {
         let found = ALGORITHMS.iter().find(|(name, _)| *name == spec.algorithm);
-        found.map(|(_, algorithm)| Self { algorithm: *algorithm, spec: spec.clone() }).ok_or_else(|| {
-            format!("{:?} is not a known checksum; choose one of {}", spec.algorithm, ALGORITHMS.map(|(name, _)| name).join(", "))
-        })
+        found
+            .map(|(_, algorithm)| Self {
+                algorithm: *algorithm,
+                spec: spec.clone(),
+            })
+            .ok_or_else(|| {
+                format!(
+                    "{:?} is not a known checksum; choose one of {}",
+                    spec.algorithm,
+                    ALGORITHMS.map(|(name, _)| name).join(", ")
+                )
+            })
     }
 
-    /// Returns the separator and the checksum that follow `data`. Their length does not depend on the data.
+    /// Returns the separator and the checksum that follow `data`. Their length does not depend on
+    /// the data.
     pub(super) fn suffix(&self, data: &[u8]) -> String {
-        let LineChecksum { is_decimal, separator, skip, .. } = &self.spec;
+        let LineChecksum {
+            is_decimal,
+            separator,
+            skip,
+            ..
+        } = &self.spec;
         let covered = data.get(*skip as usize..).unwrap_or_default();
         match (self.algorithm, *is_decimal) {
             (Algorithm::Bits8(compute), false) => format!("{separator}{:02X}", compute(covered)),
@@ -62,7 +95,9 @@ impl Checksum {
     /// Returns a line without its checksum, or `None` if the checksum is missing or wrong.
     pub(super) fn strip<'a>(&self, line: &'a [u8]) -> Option<&'a [u8]> {
         let (data, suffix) = line.split_at(line.len().checked_sub(self.suffix(&[]).len())?);
-        suffix.eq_ignore_ascii_case(self.suffix(data).as_bytes()).then_some(data)
+        suffix
+            .eq_ignore_ascii_case(self.suffix(data).as_bytes())
+            .then_some(data)
     }
 }
 
@@ -73,16 +108,32 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     fn checksum(algorithm: &str, is_decimal: bool, separator: &str, skip: u32) -> Checksum {
-        Checksum::new(&LineChecksum { algorithm: algorithm.into(), is_decimal, separator: separator.into(), skip }).unwrap()
+        Checksum::new(&LineChecksum {
+            algorithm: algorithm.into(),
+            is_decimal,
+            separator: separator.into(),
+            skip,
+        })
+        .unwrap()
     }
 
     #[test]
     fn algorithms_give_their_standard_check_values() {
         let values = ALGORITHMS.map(|(name, _)| checksum(name, false, "", 0).suffix(b"123456789"));
-        assert_eq!(values, ["DD", "23", "31", "F4", "A1", "4B37", "31C3", "29B1"]);
+        assert_eq!(
+            values,
+            ["DD", "23", "31", "F4", "A1", "4B37", "31C3", "29B1"]
+        );
         assert_eq!(checksum("sum", true, "", 0).suffix(b"0010074002=?"), "106");
-        assert_eq!(checksum("xor", false, "*", 1).strip(b"$AK*0a"), Some(&b"$AK"[..]));
-        assert!(Checksum::new(&LineChecksum::default()).unwrap_err().contains("choose one of sum, lrc, xor"));
+        assert_eq!(
+            checksum("xor", false, "*", 1).strip(b"$AK*0a"),
+            Some(&b"$AK"[..])
+        );
+        assert!(
+            Checksum::new(&LineChecksum::default())
+                .unwrap_err()
+                .contains("choose one of sum, lrc, xor")
+        );
     }
 
     proptest! {

@@ -1,4 +1,5 @@
-//! Compiles the patterns and templates in a device's configuration, and reports errors in them. Does no I/O.
+//! Compiles the patterns and templates in a device's configuration, and reports errors in them.
+//! Does no I/O.
 
 use super::array::parse_list;
 use super::checksum::Checksum;
@@ -6,19 +7,28 @@ use super::framing::{ACK, LineFraming};
 use super::response::{self, StatusField};
 use super::template::Template;
 use crate::driver::Reading;
-use labkeeper_model::site::{DeviceSpec, DriverKind, LineExchange, Problem, Severity, SiteSpec, TagSpec};
+use labkeeper_model::site::{
+    DeviceSpec, DriverKind, LineExchange, Problem, Severity, SiteSpec, TagSpec,
+};
 use labkeeper_model::{BadReason, Name};
 use regex::{Regex, RegexBuilder};
 use std::time::Duration;
 
-/// The memory limit of one compiled pattern. A Unicode `\w` takes about 50 kB, so this allows forty of them.
+/// The memory limit of one compiled pattern. A Unicode `\w` takes about 50 kB, so this allows forty
+/// of them.
 const PATTERN_BYTES_MAX: usize = 2 << 20;
 
-/// Compiles the patterns and templates of a site's instruments, and tests them against the examples of their tags.
+/// Compiles the patterns and templates of a site's instruments, and tests them against the examples
+/// of their tags.
 #[must_use]
 pub fn check(site: &SiteSpec) -> Vec<Problem> {
-    let instruments = site.devices.iter().filter(|(_, device)| matches!(device.driver, DriverKind::Scpi | DriverKind::Line));
-    instruments.flat_map(|(name, device)| CommandSet::compile(name, device).problems).collect()
+    let instruments = site
+        .devices
+        .iter()
+        .filter(|(_, device)| matches!(device.driver, DriverKind::Scpi | DriverKind::Line));
+    instruments
+        .flat_map(|(name, device)| CommandSet::compile(name, device).problems)
+        .collect()
 }
 
 /// A query, and the pattern of the expected response.
@@ -40,8 +50,8 @@ pub(crate) struct TagLines {
     pub(crate) reply: Option<Regex>,
 }
 
-/// The commands and queries of one device, with `{unit}` replaced. If `problems` is not empty, the set is incomplete and nothing may be
-/// sent.
+/// The commands and queries of one device, with `{unit}` replaced. If `problems` is not empty, the
+/// set is incomplete and nothing may be sent.
 #[derive(Debug)]
 pub(crate) struct CommandSet {
     pub(crate) unit_id: u8,
@@ -61,10 +71,21 @@ pub(crate) struct CommandSet {
 impl CommandSet {
     pub(crate) fn compile(name: &Name, device: &DeviceSpec) -> Self {
         let line = &device.line;
-        let mut compiler = Compiler { device: name.clone(), unit: device.unit_id.to_string(), problems: vec![] };
-        let reply = compiler.pattern("line.reply", line.reply.as_deref().or(line.enquiry.then_some(ACK)));
+        let mut compiler = Compiler {
+            device: name.clone(),
+            unit: device.unit_id.to_string(),
+            problems: vec![],
+        };
+        let reply = compiler.pattern(
+            "line.reply",
+            line.reply.as_deref().or(line.enquiry.then_some(ACK)),
+        );
         let checksum = line.checksum.as_ref().map(Checksum::new);
-        let checksum = checksum.and_then(|checksum| checksum.map_err(|reason| compiler.report("line.checksum.algorithm", reason)).ok());
+        let checksum = checksum.and_then(|checksum| {
+            checksum
+                .map_err(|reason| compiler.report("line.checksum.algorithm", reason))
+                .ok()
+        });
         Self {
             unit_id: device.unit_id,
             framing: LineFraming {
@@ -80,9 +101,17 @@ impl CommandSet {
             errors: compiler.check_query("line.errors.none", line.errors.as_ref()),
             lock: compiler.check_query("line.lock.won", line.lock.as_ref()),
             settle: line.settle,
-            start: line.start.iter().map(|line| compiler.expand_unit(line)).collect(),
+            start: line
+                .start
+                .iter()
+                .map(|line| compiler.expand_unit(line))
+                .collect(),
             select: line.select.as_ref().map(|line| compiler.expand_unit(line)),
-            tags: device.tags.iter().map(|(name, tag)| compiler.tag_lines(&format!("tags.{name}"), tag, reply.as_ref())).collect(),
+            tags: device
+                .tags
+                .iter()
+                .map(|(name, tag)| compiler.tag_lines(&format!("tags.{name}"), tag, reply.as_ref()))
+                .collect(),
             reply,
             problems: compiler.problems,
         }
@@ -90,7 +119,9 @@ impl CommandSet {
 
     /// Returns whether `query` is the query of `identify`.
     pub(super) fn is_identify(&self, query: &str) -> bool {
-        self.identify.as_ref().is_some_and(|identify| identify.ask == query)
+        self.identify
+            .as_ref()
+            .is_some_and(|identify| identify.ask == query)
     }
 }
 
@@ -110,9 +141,21 @@ struct Compiler {
 impl Compiler {
     /// Records an error at `key`. `message` consists of the problem, a semicolon, and the remedy.
     fn report(&mut self, key: impl AsRef<str>, message: impl AsRef<str>) {
-        let path = ["devices", self.device.as_str()].into_iter().chain(key.as_ref().split('.')).map(str::to_owned).collect();
-        let (problem, remedy) = message.as_ref().rsplit_once("; ").unwrap_or((message.as_ref(), "correct it"));
-        self.problems.push(Problem { severity: Severity::Error, path, message: problem.into(), remedy: remedy.into() });
+        let path = ["devices", self.device.as_str()]
+            .into_iter()
+            .chain(key.as_ref().split('.'))
+            .map(str::to_owned)
+            .collect();
+        let (problem, remedy) = message
+            .as_ref()
+            .rsplit_once("; ")
+            .unwrap_or((message.as_ref(), "correct it"));
+        self.problems.push(Problem {
+            severity: Severity::Error,
+            path,
+            message: problem.into(),
+            remedy: remedy.into(),
+        });
     }
 
     fn expand_unit(&self, text: &str) -> String {
@@ -121,11 +164,17 @@ impl Compiler {
 
     fn pattern(&mut self, key: &str, text: Option<&str>) -> Option<Regex> {
         let text = self.expand_unit(text?);
-        let compiled = RegexBuilder::new(&text).size_limit(PATTERN_BYTES_MAX).build();
+        let compiled = RegexBuilder::new(&text)
+            .size_limit(PATTERN_BYTES_MAX)
+            .build();
         if let Err(error) = &compiled {
             // Use only the last line of the error. The lines before it show the pattern.
             let error = error.to_string();
-            let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+            let reason = error
+                .lines()
+                .last()
+                .unwrap_or_default()
+                .trim_start_matches("error: ");
             self.report(
                 key,
                 format!("`{text}` is not a valid regular expression ({reason}); escape literal special characters with a backslash"),
@@ -136,7 +185,10 @@ impl Compiler {
 
     fn check_query(&mut self, key: &str, exchange: Option<&LineExchange>) -> Option<CheckQuery> {
         let LineExchange { ask, expect } = exchange?;
-        Some(CheckQuery { ask: self.expand_unit(ask), expect: self.pattern(key, Some(expect))? })
+        Some(CheckQuery {
+            ask: self.expand_unit(ask),
+            expect: self.pattern(key, Some(expect))?,
+        })
     }
 
     fn tag_lines(&mut self, key: &str, tag: &TagSpec, reply: Option<&Regex>) -> TagLines {
@@ -147,22 +199,49 @@ impl Compiler {
             ask: query.ask.map(|ask| self.expand_unit(&ask)),
             parse: self.pattern(&format!("{key}.parse"), query.parse.as_deref()),
             status: query.status.and_then(|status| {
-                let ok = self.pattern(&format!("{key}.status.ok"), Some(format!("^(?:{})$", status.ok).as_str()))?;
-                Some(StatusField { field: status.field, ok })
+                let ok = self.pattern(
+                    &format!("{key}.status.ok"),
+                    Some(format!("^(?:{})$", status.ok).as_str()),
+                )?;
+                Some(StatusField {
+                    field: status.field,
+                    ok,
+                })
             }),
-            write: query.write.and_then(|line| Template::parse(&line).map_err(|reason| self.report(format!("{key}.write"), reason)).ok()),
-            reply: self.pattern(&format!("{key}.reply"), query.reply.as_deref()).or_else(|| reply.cloned()),
+            write: query.write.and_then(|line| {
+                Template::parse(&line)
+                    .map_err(|reason| self.report(format!("{key}.write"), reason))
+                    .ok()
+            }),
+            reply: self
+                .pattern(&format!("{key}.reply"), query.reply.as_deref())
+                .or_else(|| reply.cloned()),
         };
-        if lines.parse.as_ref().is_some_and(|pattern| pattern.captures_len() < 2) {
-            self.report(format!("{key}.parse"), r"the pattern has no capture group; put the value in parentheses, as in 'A=(\S+)'");
+        if lines
+            .parse
+            .as_ref()
+            .is_some_and(|pattern| pattern.captures_len() < 2)
+        {
+            self.report(
+                format!("{key}.parse"),
+                r"the pattern has no capture group; put the value in parentheses, as in 'A=(\S+)'",
+            );
         }
-        let example = query.example.filter(|_| self.problems.len() == problems_before);
+        let example = query
+            .example
+            .filter(|_| self.problems.len() == problems_before);
         if let Some(array) = &tag.array {
             // The example of a binary block is a list too.
-            if let Some(Err(reason)) = array.element.zip(example).map(|(element, list)| parse_list(element, list.as_bytes())) {
+            if let Some(Err(reason)) = array
+                .element
+                .zip(example)
+                .map(|(element, list)| parse_list(element, list.as_bytes()))
+            {
                 self.report(format!("{key}.example"), reason);
             }
-        } else if let Some(Reading::Bad(BadReason::Protocol, reason)) = example.map(|line| lines.decode(line.trim())) {
+        } else if let Some(Reading::Bad(BadReason::Protocol, reason)) =
+            example.map(|line| lines.decode(line.trim()))
+        {
             self.report(format!("{key}.example"), reason);
         }
         lines

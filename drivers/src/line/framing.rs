@@ -30,29 +30,49 @@ pub struct LineFraming {
 }
 
 impl LineFraming {
-    /// Returns the time for which the line must be idle before a line is sent. If silence ends a response, it also has to separate two
-    /// commands.
+    /// Returns the time for which the line must be idle before a line is sent. If silence ends a
+    /// response, it also has to separate two commands.
     pub(super) fn gap(&self) -> Duration {
         self.pause.max(self.silence.unwrap_or_default())
     }
 
-    /// Returns the line of the first step, if the query has two steps. A query may also spell out its own line end and ENQ.
+    /// Returns the line of the first step, if the query has two steps. A query may also spell out
+    /// its own line end and ENQ.
     pub(super) fn first_step<'a>(&self, query: &'a str) -> Option<&'a str> {
-        query.strip_suffix(ENQ).filter(|line| line.ends_with(['\r', '\n'])).or(self.enquiry.then_some(query))
+        query
+            .strip_suffix(ENQ)
+            .filter(|line| line.ends_with(['\r', '\n']))
+            .or(self.enquiry.then_some(query))
     }
 
     /// Appends the checksum and the terminator `end` to a line. ACK and NAK have no checksum.
     pub(crate) fn frame(&self, line: &str, end: &str) -> String {
-        let checksum = self.checksum.as_ref().filter(|_| ![ACK, NAK].contains(&line));
-        format!("{line}{}{end}", checksum.map(|checksum| checksum.suffix(line.as_bytes())).unwrap_or_default())
+        let checksum = self
+            .checksum
+            .as_ref()
+            .filter(|_| ![ACK, NAK].contains(&line));
+        format!(
+            "{line}{}{end}",
+            checksum
+                .map(|checksum| checksum.suffix(line.as_bytes()))
+                .unwrap_or_default()
+        )
     }
 
     /// Returns a received line without its checksum, or `None` if the checksum is missing or wrong.
     pub(crate) fn strip_checksum<'a>(&self, line: &'a [u8]) -> Option<&'a [u8]> {
-        let is_control = [ACK, NAK].iter().any(|control| line.trim_ascii() == control.as_bytes());
-        let Some(checksum) = self.checksum.as_ref().filter(|_| !is_control) else { return Some(line) };
-        // The rest of the previous line's terminator may precede the line. Leading spaces count towards the checksum.
-        let start = line.iter().take_while(|byte| matches!(**byte, b'\r' | b'\n')).count();
+        let is_control = [ACK, NAK]
+            .iter()
+            .any(|control| line.trim_ascii() == control.as_bytes());
+        let Some(checksum) = self.checksum.as_ref().filter(|_| !is_control) else {
+            return Some(line);
+        };
+        // The rest of the previous line's terminator may precede the line. Leading spaces count
+        // towards the checksum.
+        let start = line
+            .iter()
+            .take_while(|byte| matches!(**byte, b'\r' | b'\n'))
+            .count();
         checksum.strip(line[start..].trim_ascii_end())
     }
 }

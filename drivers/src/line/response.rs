@@ -10,7 +10,8 @@ use regex::Regex;
 /// Covers SCPI's infinity (9.9e37) and NaN (9.91e37), with a margin for single-precision rounding.
 const SCPI_NON_FINITE: std::ops::RangeInclusive<f64> = 9.899e37..=9.911e37;
 
-/// Why a line contains no value: the reason for the bad quality, and a clause that completes the message about the line.
+/// Why a line contains no value: the reason for the bad quality, and a clause that completes the
+/// message about the line.
 type LineValueError = (BadReason, String);
 
 /// A field that says whether the response contains a measurement.
@@ -22,12 +23,32 @@ pub(super) struct StatusField {
     pub(super) ok: Regex,
 }
 
-/// Decodes the reading of a tag from a line. `parse` and `status` are compiled from the tag's keys of the same names.
-pub(super) fn decode(tag: &TagSpec, parse: Option<&Regex>, status: Option<&StatusField>, line: &str) -> Reading {
-    let text = status.map_or(Ok(()), |status| check_status(status, line)).and_then(|()| extract_field(tag, parse, line));
-    match text.and_then(|text| parse_value(tag, text.trim_matches(|c: char| c.is_whitespace() || c == '\0'))) {
+/// Decodes the reading of a tag from a line. `parse` and `status` are compiled from the tag's keys
+/// of the same names.
+pub(super) fn decode(
+    tag: &TagSpec,
+    parse: Option<&Regex>,
+    status: Option<&StatusField>,
+    line: &str,
+) -> Reading {
+    let text = status
+        .map_or(Ok(()), |status| check_status(status, line))
+        .and_then(|()| extract_field(tag, parse, line));
+    match text.and_then(|text| {
+        parse_value(
+            tag,
+            text.trim_matches(|c: char| c.is_whitespace() || c == '\0'),
+        )
+    }) {
         Ok(value) => Reading::Value(value),
-        Err((reason, explanation)) => Reading::Bad(reason, format!("the response to `{}` is {}, {explanation}", tag.source, quoted(line))),
+        Err((reason, explanation)) => Reading::Bad(
+            reason,
+            format!(
+                "the response to `{}` is {}, {explanation}",
+                tag.source,
+                quoted(line)
+            ),
+        ),
     }
 }
 
@@ -36,15 +57,35 @@ fn check_status(status: &StatusField, line: &str) -> Result<(), LineValueError> 
     if status.ok.is_match(text) {
         return Ok(());
     }
-    Err((BadReason::NoValue, format!("whose status {} means that there is no measurement; check the sensor", quoted(text))))
+    Err((
+        BadReason::NoValue,
+        format!(
+            "whose status {} means that there is no measurement; check the sensor",
+            quoted(text)
+        ),
+    ))
 }
 
-fn extract_field<'a>(tag: &TagSpec, parse: Option<&Regex>, line: &'a str) -> Result<&'a str, LineValueError> {
+fn extract_field<'a>(
+    tag: &TagSpec,
+    parse: Option<&Regex>,
+    line: &'a str,
+) -> Result<&'a str, LineValueError> {
     if let Some(pattern) = parse {
-        let group = pattern.captures(line).and_then(|groups| groups.get(1)).map(|group| group.as_str());
-        return group.ok_or_else(|| (BadReason::Protocol, format!("which does not match `{pattern}`; correct `parse`")));
+        let group = pattern
+            .captures(line)
+            .and_then(|groups| groups.get(1))
+            .map(|group| group.as_str());
+        return group.ok_or_else(|| {
+            (
+                BadReason::Protocol,
+                format!("which does not match `{pattern}`; correct `parse`"),
+            )
+        });
     }
-    let Some(field) = tag.source.line().and_then(|query| query.field) else { return Ok(line) };
+    let Some(field) = tag.source.line().and_then(|query| query.field) else {
+        return Ok(line);
+    };
     nth_field(line, field.into())
 }
 
@@ -55,30 +96,59 @@ fn nth_field(line: &str, field: u32) -> Result<&str, LineValueError> {
         is_quoted ^= c == '"';
         matches!(c, ',' | ';') && !is_quoted
     });
-    let found = (field as usize).checked_sub(1).and_then(|before| fields.nth(before));
-    found.ok_or_else(|| (BadReason::Protocol, format!("which has no field {field}; correct `field`, which counts from 1")))
+    let found = (field as usize)
+        .checked_sub(1)
+        .and_then(|before| fields.nth(before));
+    found.ok_or_else(|| {
+        (
+            BadReason::Protocol,
+            format!("which has no field {field}; correct `field`, which counts from 1"),
+        )
+    })
 }
 
 fn parse_value(tag: &TagSpec, text: &str) -> Result<Value, LineValueError> {
     let wrong_type = || {
         (
             BadReason::Protocol,
-            format!("which is not a valid {}; correct `type`, or select the value with `field` or `parse`", tag.value_type),
+            format!(
+                "which is not a valid {}; correct `type`, or select the value with `field` or `parse`",
+                tag.value_type
+            ),
         )
     };
-    let no_value = || (BadReason::NoValue, "which means that there is no value; check the sensor and its range".to_owned());
-    let unquoted = text.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
+    let no_value = || {
+        (
+            BadReason::NoValue,
+            "which means that there is no value; check the sensor and its range".to_owned(),
+        )
+    };
+    let unquoted = text
+        .strip_prefix('"')
+        .and_then(|text| text.strip_suffix('"'));
     let text = unquoted.map_or_else(|| text.to_owned(), |text| text.replace("\"\"", "\""));
     match tag.value_type {
-        ValueType::Text(bytes_max) => (text.len() <= usize::from(bytes_max)).then_some(Value::Text(text)).ok_or_else(wrong_type),
+        ValueType::Text(bytes_max) => (text.len() <= usize::from(bytes_max))
+            .then_some(Value::Text(text))
+            .ok_or_else(wrong_type),
         ValueType::Bool => parse_bool(&text).map(Value::Bool).ok_or_else(wrong_type),
         kind => {
             let exact = parse_integer(&text).or_else(|| tag.labels.code(&text).map(i128::from));
-            let real = exact.map(|number| number as f64).or_else(|| text.parse().ok()).ok_or_else(wrong_type)?;
-            if !real.is_finite() || SCPI_NON_FINITE.contains(&real.abs()) || tag.invalid.contains(kind, real) {
+            let real = exact
+                .map(|number| number as f64)
+                .or_else(|| text.parse().ok())
+                .ok_or_else(wrong_type)?;
+            if !real.is_finite()
+                || SCPI_NON_FINITE.contains(&real.abs())
+                || tag.invalid.contains(kind, real)
+            {
                 return Err(no_value());
             }
-            let raw = if kind.is_integer() { to_integer(kind, exact, real).ok_or_else(wrong_type)? } else { Value::F64(real) };
+            let raw = if kind.is_integer() {
+                to_integer(kind, exact, real).ok_or_else(wrong_type)?
+            } else {
+                Value::F64(real)
+            };
             Scale::of(tag).apply(raw).ok_or_else(no_value)
         }
     }
@@ -96,14 +166,22 @@ fn parse_bool(text: &str) -> Option<bool> {
 fn parse_integer(text: &str) -> Option<i128> {
     let text = text.to_ascii_uppercase();
     let bases = [("0X", 16), ("#H", 16), ("#Q", 8), ("#B", 2), ("", 10)];
-    bases.into_iter().find_map(|(prefix, radix)| i128::from_str_radix(text.strip_prefix(prefix)?, radix).ok())
+    bases
+        .into_iter()
+        .find_map(|(prefix, radix)| i128::from_str_radix(text.strip_prefix(prefix)?, radix).ok())
 }
 
 /// Converts a number to an integer type. Instruments also send integers in the form `+1.00000E+01`.
 fn to_integer(kind: ValueType, exact: Option<i128>, real: f64) -> Option<Value> {
-    let (min, _) = kind.raw_range().filter(|(min, max)| (*min..=*max).contains(&real) && real.fract() == 0.0)?;
+    let (min, _) = kind
+        .raw_range()
+        .filter(|(min, max)| (*min..=*max).contains(&real) && real.fract() == 0.0)?;
     let whole = exact.unwrap_or(real as i128);
-    if min < 0.0 { whole.try_into().ok().map(Value::I64) } else { whole.try_into().ok().map(Value::U64) }
+    if min < 0.0 {
+        whole.try_into().ok().map(Value::I64)
+    } else {
+        whole.try_into().ok().map(Value::U64)
+    }
 }
 
 #[cfg(test)]
@@ -116,11 +194,21 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     fn tag(value_type: ValueType, field: Option<u16>) -> TagSpec {
-        TagSpec { value_type, source: LineSource { field, ..LineSource::default() }.into(), ..TagSpec::default() }
+        TagSpec {
+            value_type,
+            source: LineSource {
+                field,
+                ..LineSource::default()
+            }
+            .into(),
+            ..TagSpec::default()
+        }
     }
 
     fn decoded(tag: &TagSpec, line: &str) -> Result<Value, BadReason> {
-        extract_field(tag, None, line).and_then(|text| parse_value(tag, text.trim())).map_err(|(reason, _)| reason)
+        extract_field(tag, None, line)
+            .and_then(|text| parse_value(tag, text.trim()))
+            .map_err(|(reason, _)| reason)
     }
 
     #[test]
@@ -133,42 +221,103 @@ mod tests {
             (U64, None, "18446744073709551615", Value::U64(u64::MAX)),
             (Bool, None, "Off", Value::Bool(false)),
             (Bool, None, "+1", Value::Bool(true)),
-            (Text(8), None, "\"5\"\" pipe\"", Value::Text("5\" pipe".into())),
+            (
+                Text(8),
+                None,
+                "\"5\"\" pipe\"",
+                Value::Text("5\" pipe".into()),
+            ),
             (Text(8), None, "007", Value::Text("007".into())),
         ] {
             assert_eq!(decoded(&tag(value_type, field), line), Ok(value), "{line}");
         }
-        assert_eq!(decoded(&TagSpec { labels: Labels([(2, "auto".into())].into()), ..tag(U16, None) }, "AUTO"), Ok(Value::U64(2)));
-        assert_eq!(decoded(&TagSpec { scale: 0.5, offset: 1.0, ..tag(I16, None) }, "0043"), Ok(Value::F64(22.5)));
+        assert_eq!(
+            decoded(
+                &TagSpec {
+                    labels: Labels([(2, "auto".into())].into()),
+                    ..tag(U16, None)
+                },
+                "AUTO"
+            ),
+            Ok(Value::U64(2))
+        );
+        assert_eq!(
+            decoded(
+                &TagSpec {
+                    scale: 0.5,
+                    offset: 1.0,
+                    ..tag(I16, None)
+                },
+                "0043"
+            ),
+            Ok(Value::F64(22.5))
+        );
     }
 
     #[test]
     fn no_value_codes_and_malformed_lines_are_not_numbers() {
-        for line in ["9.91E+37", "+9.90000000E+37", "-9.9e37", "9.9099995E37", "NaN", "-INF", "-999"] {
+        for line in [
+            "9.91E+37",
+            "+9.90000000E+37",
+            "-9.9e37",
+            "9.9099995E37",
+            "NaN",
+            "-INF",
+            "-999",
+        ] {
             assert_eq!(
-                decoded(&TagSpec { invalid: NoValueCodes::Codes(vec![-999.0]), ..tag(F64, None) }, line),
+                decoded(
+                    &TagSpec {
+                        invalid: NoValueCodes::Codes(vec![-999.0]),
+                        ..tag(F64, None)
+                    },
+                    line
+                ),
                 Err(BadReason::NoValue),
                 "{line}"
             );
         }
-        for (value_type, line) in [(F64, ""), (F64, "12 mV"), (F64, "1,5"), (U16, "-1"), (I16, "1.5"), (Bool, "2"), (Text(2), "abc")] {
-            assert_eq!(decoded(&tag(value_type, None), line), Err(BadReason::Protocol), "{line}");
+        for (value_type, line) in [
+            (F64, ""),
+            (F64, "12 mV"),
+            (F64, "1,5"),
+            (U16, "-1"),
+            (I16, "1.5"),
+            (Bool, "2"),
+            (Text(2), "abc"),
+        ] {
+            assert_eq!(
+                decoded(&tag(value_type, None), line),
+                Err(BadReason::Protocol),
+                "{line}"
+            );
         }
         assert_eq!(decoded(&tag(F64, Some(3)), "1,2"), Err(BadReason::Protocol));
     }
 
     #[test]
     fn status_field_decides_whether_a_number_is_a_measurement() {
-        let status = StatusField { field: 3, ok: Regex::new("^0$").unwrap() };
+        let status = StatusField {
+            field: 3,
+            ok: Regex::new("^0$").unwrap(),
+        };
         let read = |line| decode(&tag(F64, Some(4)), None, Some(&status), line);
-        assert_eq!(read("5,2.0E-02, 0,3.21E-09"), Reading::Value(Value::F64(3.21e-9)));
-        assert!(matches!(read("0,3.21E-09,5,2.0E-02"), Reading::Bad(BadReason::NoValue, message) if message.contains("status `5`")));
+        assert_eq!(
+            read("5,2.0E-02, 0,3.21E-09"),
+            Reading::Value(Value::F64(3.21e-9))
+        );
+        assert!(
+            matches!(read("0,3.21E-09,5,2.0E-02"), Reading::Bad(BadReason::NoValue, message) if message.contains("status `5`"))
+        );
         assert!(matches!(read("0,1"), Reading::Bad(BadReason::Protocol, _)));
     }
 
     #[test]
     fn padding_is_dropped() {
-        assert_eq!(decode(&tag(Text(4), None), None, None, "idle \0\0"), Reading::Value(Value::Text("idle".into())));
+        assert_eq!(
+            decode(&tag(Text(4), None), None, None, "idle \0\0"),
+            Reading::Value(Value::Text("idle".into()))
+        );
     }
 
     proptest! {

@@ -6,8 +6,8 @@ use crate::scale::Scale;
 use labkeeper_model::Value;
 use labkeeper_model::site::TagSpec;
 
-/// Numbers in this range are formatted without an exponent, because simple instruments cannot parse exponents. Outside the range, fixed
-/// notation would consist mostly of zeros.
+/// Numbers in this range are formatted without an exponent, because simple instruments cannot parse
+/// exponents. Outside the range, fixed notation would consist mostly of zeros.
 const FIXED_NOTATION_RANGE: std::ops::Range<f64> = 1e-6..1e15;
 
 /// Literal text or a placeholder in a template.
@@ -37,14 +37,24 @@ impl Template {
     /// Parses a configured template. The error is a message for users.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut pieces = text.split('{');
-        let mut parts = vec![TemplatePart::Text(pieces.next().unwrap_or_default().to_owned())];
+        let mut parts = vec![TemplatePart::Text(
+            pieces.next().unwrap_or_default().to_owned(),
+        )];
         for piece in pieces {
             let (placeholder, rest) = match piece.split_once('}') {
                 Some(("unit", rest)) => (TemplatePart::Unit, rest),
                 Some(("label", rest)) => (TemplatePart::Label, rest),
                 Some(("id", rest)) => (TemplatePart::Id, rest),
-                Some(("value", rest)) => (TemplatePart::Value { width: 0, decimals: None }, rest),
-                Some((placeholder, rest)) if let Some(spec) = placeholder.strip_prefix("value:") => {
+                Some(("value", rest)) => (
+                    TemplatePart::Value {
+                        width: 0,
+                        decimals: None,
+                    },
+                    rest,
+                ),
+                Some((placeholder, rest))
+                    if let Some(spec) = placeholder.strip_prefix("value:") =>
+                {
                     let unknown = || {
                         format!(
                             "{{{placeholder}}} is not a valid format; use {{value}}, {{value:.3}}, {{value:.2e}}, {{value:04}} or {{value:06.2}}"
@@ -69,61 +79,101 @@ impl Template {
         let before_value = self.0.iter().map_while(|part| match part {
             TemplatePart::Text(text) => Some(text.as_str()),
             TemplatePart::Unit | TemplatePart::Id => Some(""),
-            TemplatePart::Value { .. } | TemplatePart::Exponential { .. } | TemplatePart::Label => None,
+            TemplatePart::Value { .. } | TemplatePart::Exponential { .. } | TemplatePart::Label => {
+                None
+            }
         });
-        before_value.flat_map(str::chars).fold(None, |open: Option<char>, c| match open {
-            None => matches!(c, '"' | '\'').then_some(c),
-            Some(quote) => (c != quote).then_some(quote),
-        })
+        before_value
+            .flat_map(str::chars)
+            .fold(None, |open: Option<char>, c| match open {
+                None => matches!(c, '"' | '\'').then_some(c),
+                Some(quote) => (c != quote).then_some(quote),
+            })
     }
 
-    /// Returns the line that writes `value`, which is in the tag's unit. Inside quotes, a quotation mark is doubled, as in IEEE 488.2.
+    /// Returns the line that writes `value`, which is in the tag's unit. Inside quotes, a quotation
+    /// mark is doubled, as in IEEE 488.2.
     pub(super) fn fill(&self, tag: &TagSpec, value: &Value, unit_id: u8, id: &str) -> String {
         let quote = self.quote();
-        let escape = |text: &str| quote.map_or_else(|| text.to_owned(), |quote| text.replace(quote, &format!("{quote}{quote}")));
+        let escape = |text: &str| {
+            quote.map_or_else(
+                || text.to_owned(),
+                |quote| text.replace(quote, &format!("{quote}{quote}")),
+            )
+        };
         let part = |part: &TemplatePart| match part {
             TemplatePart::Text(text) => text.clone(),
-            TemplatePart::Label => tag.labels.label(value).map_or_else(|| format_value(tag, value, 0, None), escape),
+            TemplatePart::Label => tag
+                .labels
+                .label(value)
+                .map_or_else(|| format_value(tag, value, 0, None), escape),
             TemplatePart::Unit => unit_id.to_string(),
-            TemplatePart::Exponential { decimals } => value
-                .as_f64()
-                .map_or_else(|| format_value(tag, value, 0, None), |value| format_exponential(Scale::of(tag).raw(value), *decimals)),
+            TemplatePart::Exponential { decimals } => value.as_f64().map_or_else(
+                || format_value(tag, value, 0, None),
+                |value| format_exponential(Scale::of(tag).raw(value), *decimals),
+            ),
             TemplatePart::Id => id.to_owned(),
-            TemplatePart::Value { width, decimals } => escape(&format_value(tag, value, usize::from(*width), decimals.map(usize::from))),
+            TemplatePart::Value { width, decimals } => escape(&format_value(
+                tag,
+                value,
+                usize::from(*width),
+                decimals.map(usize::from),
+            )),
         };
         self.0.iter().map(part).collect()
     }
 
-    /// Returns the value after rounding by the template, in the tag's unit, if the rounding takes it outside the tag's limits.
+    /// Returns the value after rounding by the template, in the tag's unit, if the rounding takes
+    /// it outside the tag's limits.
     pub(super) fn rounded_outside_limits(&self, tag: &TagSpec, value: &Value) -> Option<f64> {
         let limits = tag.limits?;
         let scale = Scale::of(tag);
         let formatted = self.0.iter().filter_map(|part| match part {
-            TemplatePart::Exponential { decimals } => Some(format_exponential(scale.raw(value.as_f64()?), *decimals)),
-            TemplatePart::Value { decimals, .. } => Some(format_value(tag, value, 0, decimals.map(usize::from))),
+            TemplatePart::Exponential { decimals } => {
+                Some(format_exponential(scale.raw(value.as_f64()?), *decimals))
+            }
+            TemplatePart::Value { decimals, .. } => {
+                Some(format_value(tag, value, 0, decimals.map(usize::from)))
+            }
             _ => None,
         });
         // Scaling and unscaling may change the last digits.
-        let is_outside = |sent: &f64| (limits.min - sent).max(sent - limits.max) > 1e-12 * sent.abs().max(tag.offset.abs());
-        formatted.filter_map(|text| Some(scale.value(text.parse().ok()?))).find(is_outside)
+        let is_outside = |sent: &f64| {
+            (limits.min - sent).max(sent - limits.max) > 1e-12 * sent.abs().max(tag.offset.abs())
+        };
+        formatted
+            .filter_map(|text| Some(scale.value(text.parse().ok()?)))
+            .find(is_outside)
     }
 }
 
 fn parse_value_format(spec: &str) -> Option<TemplatePart> {
     if let Some(spec) = spec.strip_suffix('e') {
-        return Some(TemplatePart::Exponential { decimals: spec.strip_prefix('.')?.parse().ok()? });
+        return Some(TemplatePart::Exponential {
+            decimals: spec.strip_prefix('.')?.parse().ok()?,
+        });
     }
     let (width, decimals) = match spec.split_once('.') {
         Some((width, decimals)) => (width, Some(decimals.parse().ok()?)),
         None => (spec, None),
     };
-    Some(TemplatePart::Value { width: if width.is_empty() { 0 } else { width.strip_prefix('0')?.parse().ok()? }, decimals })
+    Some(TemplatePart::Value {
+        width: if width.is_empty() {
+            0
+        } else {
+            width.strip_prefix('0')?.parse().ok()?
+        },
+        decimals,
+    })
 }
 
-/// Formats a number with a signed two-digit exponent, as instruments with fixed-width fields require.
+/// Formats a number with a signed two-digit exponent, as instruments with fixed-width fields
+/// require.
 fn format_exponential(raw: f64, decimals: u8) -> String {
     let plain = format!("{raw:.*E}", usize::from(decimals));
-    let padded = |(digits, exponent): (&str, &str)| Some(format!("{digits}E{:+03}", exponent.parse::<i16>().ok()?));
+    let padded = |(digits, exponent): (&str, &str)| {
+        Some(format!("{digits}E{:+03}", exponent.parse::<i16>().ok()?))
+    };
     plain.split_once('E').and_then(padded).unwrap_or(plain)
 }
 
@@ -136,8 +186,14 @@ fn format_value(tag: &TagSpec, value: &Value, width: usize, decimals: Option<usi
         Value::Bool(flag) => f64::from(*flag),
         number => Scale::of(tag).raw(number.as_f64().unwrap_or_default()),
     };
-    // Rounding to fifteen digits removes the error of scaling: 0.3 / 0.1 is 2.9999999999999996. Adding zero turns -0 into 0.
-    let raw = 0.0 + if tag.value_type.is_integer() { raw.round() } else { format!("{raw:.14e}").parse().unwrap_or(raw) };
+    // Rounding to fifteen digits removes the error of scaling: 0.3 / 0.1 is 2.9999999999999996.
+    // Adding zero turns -0 into 0.
+    let raw = 0.0
+        + if tag.value_type.is_integer() {
+            raw.round()
+        } else {
+            format!("{raw:.14e}").parse().unwrap_or(raw)
+        };
     match decimals {
         Some(decimals) => format!("{raw:0width$.decimals$}"),
         None if raw == 0.0 || FIXED_NOTATION_RANGE.contains(&raw.abs()) => format!("{raw:0width$}"),
@@ -152,30 +208,98 @@ mod tests {
 
     #[test]
     fn rounding_outside_the_limits_is_detected() {
-        let tag = TagSpec { value_type: F64, limits: Some(labkeeper_model::site::Limits { min: 0.0, max: 2.6 }), ..TagSpec::default() };
-        let rounded_outside = |template| Template::parse(template).unwrap().rounded_outside_limits(&tag, &Value::F64(2.6));
-        assert_eq!(["V {value:.0}", "V {value:.0e}", "V {value:.1}", "V {value}"].map(rounded_outside), [Some(3.0), Some(3.0), None, None]);
+        let tag = TagSpec {
+            value_type: F64,
+            limits: Some(labkeeper_model::site::Limits { min: 0.0, max: 2.6 }),
+            ..TagSpec::default()
+        };
+        let rounded_outside = |template| {
+            Template::parse(template)
+                .unwrap()
+                .rounded_outside_limits(&tag, &Value::F64(2.6))
+        };
+        assert_eq!(
+            ["V {value:.0}", "V {value:.0e}", "V {value:.1}", "V {value}"].map(rounded_outside),
+            [Some(3.0), Some(3.0), None, None]
+        );
     }
 
     #[test]
     fn placeholders_are_filled_and_other_braces_are_literal() {
         for (template, value_type, scale, value, line) in [
-            ("VOLT {value:.3}", F64, 1.0, Value::F64(1.23456), "VOLT 1.235"),
-            ("SP1,{value:.2e}", F64, 1.0, Value::F64(0.0015), "SP1,1.50E-03"),
+            (
+                "VOLT {value:.3}",
+                F64,
+                1.0,
+                Value::F64(1.23456),
+                "VOLT 1.235",
+            ),
+            (
+                "SP1,{value:.2e}",
+                F64,
+                1.0,
+                Value::F64(0.0015),
+                "SP1,1.50E-03",
+            ),
             ("S{value:06.1}", F64, 1.0, Value::F64(-2.5), "S-002.5"),
             ("{value}", F64, 0.1, Value::F64(0.3), "3"),
             ("{value}", F64, 1.0, Value::F64(2.5e-12), "2.5E-12"),
             ("#{unit}T{value:04}", I16, 0.1, Value::F64(21.46), "#7T0215"),
             ("{value}", I16, 0.1, Value::F64(-0.01), "0"),
-            ("{value}", U64, 1.0, Value::U64(u64::MAX), "18446744073709551615"),
-            ("{\"on\":{value},\"n\":{id}}{", Bool, 1.0, Value::Bool(true), "{\"on\":1,\"n\":4-2}{"),
-            ("DISP {value}", Text(9), 1.0, Value::Text("{unit}".into()), "DISP {unit}"),
-            ("DISP \"{value}\"", Text(9), 1.0, Value::Text("5\" o'k".into()), "DISP \"5\"\" o'k\""),
-            ("DISP \"a\",'{value}'", Text(9), 1.0, Value::Text("5\" o'k".into()), "DISP \"a\",'5\" o''k'"),
-            ("DISP {value}", Text(9), 1.0, Value::Text("\"a\"".into()), "DISP \"a\""),
+            (
+                "{value}",
+                U64,
+                1.0,
+                Value::U64(u64::MAX),
+                "18446744073709551615",
+            ),
+            (
+                "{\"on\":{value},\"n\":{id}}{",
+                Bool,
+                1.0,
+                Value::Bool(true),
+                "{\"on\":1,\"n\":4-2}{",
+            ),
+            (
+                "DISP {value}",
+                Text(9),
+                1.0,
+                Value::Text("{unit}".into()),
+                "DISP {unit}",
+            ),
+            (
+                "DISP \"{value}\"",
+                Text(9),
+                1.0,
+                Value::Text("5\" o'k".into()),
+                "DISP \"5\"\" o'k\"",
+            ),
+            (
+                "DISP \"a\",'{value}'",
+                Text(9),
+                1.0,
+                Value::Text("5\" o'k".into()),
+                "DISP \"a\",'5\" o''k'",
+            ),
+            (
+                "DISP {value}",
+                Text(9),
+                1.0,
+                Value::Text("\"a\"".into()),
+                "DISP \"a\"",
+            ),
         ] {
-            let tag = TagSpec { value_type, scale, ..TagSpec::default() };
-            assert_eq!(Template::parse(template).unwrap().fill(&tag, &value, 7, "4-2"), line);
+            let tag = TagSpec {
+                value_type,
+                scale,
+                ..TagSpec::default()
+            };
+            assert_eq!(
+                Template::parse(template)
+                    .unwrap()
+                    .fill(&tag, &value, 7, "4-2"),
+                line
+            );
         }
         for unknown in ["{value:.3f}", "{value:5}", "{value:.999}"] {
             assert!(Template::parse(unknown).unwrap_err().starts_with(unknown));

@@ -1,14 +1,20 @@
-//! Wraps one `tokio-modbus` connection. Performs one request at a time, and keeps the pauses that the devices need.
+//! Wraps one `tokio-modbus` connection. Performs one request at a time, and keeps the pauses that
+//! the devices need.
 //!
 //! The wrapper works around these properties of the crate:
-//! - After an abandoned request, the late response would be matched to the next request. The connection is therefore dropped after every
-//!   timeout, transport error and protocol error. Only a valid response, including an exception, keeps it open. A serial line outlives
-//!   connections, so on one the client waits for the late response to pass, and discards unsolicited data before each request.
-//! - In debug builds, its typed calls (`read_coils`, ...) assert that a response has the requested length, so a faulty device could cause a
-//!   panic. The client uses the untyped call and checks the response itself.
-//! - It waits for as many bytes as a header announces, and decides by itself when to send. [`Transport`] closes the connection at an
-//!   invalid header, and holds a write back until its permit check passes.
-//! - It reports a closed connection with the thread's last OS error, which is unrelated. [`classify_error`] produces the correct error.
+//! - After an abandoned request, the late response would be matched to the next request. The
+//!   connection is therefore dropped after every timeout, transport error and protocol error. Only
+//!   a valid response, including an exception, keeps it open. A serial line outlives connections,
+//!   so on one the client waits for the late response to pass, and discards unsolicited data before
+//!   each request.
+//! - In debug builds, its typed calls (`read_coils`, ...) assert that a response has the requested
+//!   length, so a faulty device could cause a panic. The client uses the untyped call and checks
+//!   the response itself.
+//! - It waits for as many bytes as a header announces, and decides by itself when to send.
+//!   [`Transport`] closes the connection at an invalid header, and holds a write back until its
+//!   permit check passes.
+//! - It reports a closed connection with the thread's last OS error, which is unrelated.
+//!   [`classify_error`] produces the correct error.
 //!
 //! This module does not depend on tags, schedules or values.
 
@@ -32,7 +38,8 @@ use tokio_modbus::client::{Client as _, Context, rtu, tcp};
 use tokio_modbus::slave::{Slave, SlaveContext};
 use tokio_modbus::{Error, ProtocolError, Request, Response};
 
-/// The length of the shortest RTU response, which is an exception. Some adapters add a stray byte to each frame.
+/// The length of the shortest RTU response, which is an exception. Some adapters add a stray byte
+/// to each frame.
 const RESPONSE_BYTES_MIN: usize = 5;
 
 /// The unit that a request is addressed to, and the request's timeout.
@@ -54,10 +61,12 @@ pub struct ModbusClient {
     connection: Option<Connection>,
     /// No request is sent before this time.
     quiet_until: Instant,
-    /// The echo state that the next connection starts with. It is known only if this client closed the last connection itself after a
-    /// failed request. In any other case, the adapter may have been replaced.
+    /// The echo state that the next connection starts with. It is known only if this client closed
+    /// the last connection itself after a failed request. In any other case, the adapter may have
+    /// been replaced.
     echo: Echo,
-    /// The units that may still respond to a read that has failed, each with its span. `None` stands for several different spans.
+    /// The units that may still respond to a read that has failed, each with its span. `None`
+    /// stands for several different spans.
     unanswered: BTreeMap<u8, Option<Span>>,
 }
 
@@ -94,7 +103,11 @@ impl ModbusClient {
             Framing::Tcp => tcp::attach(transport),
             Framing::Rtu => rtu::attach(transport),
         };
-        self.connection = Some(Connection { context, exchange, socket });
+        self.connection = Some(Connection {
+            context,
+            exchange,
+            socket,
+        });
         self.pause_for(self.options.after_connect);
         Ok(())
     }
@@ -108,12 +121,18 @@ impl ModbusClient {
     /// Returns whether the peer has closed the connection. Does not block.
     #[must_use]
     pub fn is_closed_by_peer(&self) -> bool {
-        self.connection.as_ref().is_some_and(|connection| connection.socket.is_closed_or_readable())
+        self.connection
+            .as_ref()
+            .is_some_and(|connection| connection.socket.is_closed_or_readable())
     }
 
     /// Takes over the connection of another client with the same address and framing.
     pub(super) fn inherit(&mut self, old: &mut Self) {
-        (self.connection, self.quiet_until, self.echo) = (old.connection.take(), old.quiet_until, std::mem::take(&mut old.echo));
+        (self.connection, self.quiet_until, self.echo) = (
+            old.connection.take(),
+            old.quiet_until,
+            std::mem::take(&mut old.echo),
+        );
         self.unanswered = std::mem::take(&mut old.unanswered);
     }
 
@@ -135,22 +154,47 @@ impl ModbusClient {
     /// Returns a [`DriverError`] if the device refuses the request or sends no valid response.
     pub async fn read(&mut self, target: UnitTarget, span: Span) -> Result<RawData, DriverError> {
         let data = self.read_once(target, span).await?;
-        let Some(earlier) = self.unanswered.remove(&target.unit_id) else { return Ok(data) };
-        // The response may belong to an earlier read, however long ago that was. The right one then follows, and must be discarded.
+        let Some(earlier) = self.unanswered.remove(&target.unit_id) else {
+            return Ok(data);
+        };
+        // The response may belong to an earlier read, however long ago that was. The right one then
+        // follows, and must be discarded.
         self.pause_for(target.timeout);
-        if earlier == Some(span) { Ok(data) } else { self.read_once(target, span).await }
+        if earlier == Some(span) {
+            Ok(data)
+        } else {
+            self.read_once(target, span).await
+        }
     }
 
-    /// Like [`Self::read`], for a unit that may still respond to unknown requests, such as those of a previous owner. The first response
-    /// is discarded. The second one counts if no further one follows it.
-    pub(super) async fn read_in_step(&mut self, target: UnitTarget, span: Span) -> Result<RawData, DriverError> {
+    /// Like [`Self::read`], for a unit that may still respond to unknown requests, such as those of
+    /// a previous owner. The first response is discarded. The second one counts if no further one
+    /// follows it.
+    pub(super) async fn read_in_step(
+        &mut self,
+        target: UnitTarget,
+        span: Span,
+    ) -> Result<RawData, DriverError> {
         self.read(target, span).await?;
         sleep_until(self.quiet_until).await;
         let sent_at = Instant::now();
         let data = self.read_once(target, span).await?;
-        sleep(surplus_wait(sent_at.elapsed() + self.options.pause, target.timeout)).await;
-        if self.connection.as_ref().is_some_and(|connection| connection.socket.discard() >= RESPONSE_BYTES_MIN) {
-            return Err(self.reject_response(&|| format!("read {} of unit {} after a late response", span.first, target.unit_id)));
+        sleep(surplus_wait(
+            sent_at.elapsed() + self.options.pause,
+            target.timeout,
+        ))
+        .await;
+        if self
+            .connection
+            .as_ref()
+            .is_some_and(|connection| connection.socket.discard() >= RESPONSE_BYTES_MIN)
+        {
+            return Err(self.reject_response(&|| {
+                format!(
+                    "read {} of unit {} after a late response",
+                    span.first, target.unit_id
+                )
+            }));
         }
         Ok(data)
     }
@@ -158,15 +202,31 @@ impl ModbusClient {
     async fn read_once(&mut self, target: UnitTarget, span: Span) -> Result<RawData, DriverError> {
         let result = self.request_span(target, span).await;
         let lacks_numbers = self.options.framing == Framing::Rtu || self.options.loose_transaction;
-        if lacks_numbers && result.as_ref().is_err_and(|error| matches!(error.reason(), BadReason::Timeout | BadReason::Protocol)) {
-            self.unanswered.entry(target.unit_id).or_insert(Some(span)).take_if(|earlier| *earlier != span);
+        if lacks_numbers
+            && result.as_ref().is_err_and(|error| {
+                matches!(error.reason(), BadReason::Timeout | BadReason::Protocol)
+            })
+        {
+            self.unanswered
+                .entry(target.unit_id)
+                .or_insert(Some(span))
+                .take_if(|earlier| *earlier != span);
         }
         result
     }
 
-    async fn request_span(&mut self, target: UnitTarget, span: Span) -> Result<RawData, DriverError> {
+    async fn request_span(
+        &mut self,
+        target: UnitTarget,
+        span: Span,
+    ) -> Result<RawData, DriverError> {
         let (address, count) = (span.first.address, span.count);
-        let describe_request = || format!("read {} of unit {}, count {count}", span.first, target.unit_id);
+        let describe_request = || {
+            format!(
+                "read {} of unit {}, count {count}",
+                span.first, target.unit_id
+            )
+        };
         let request = match span.first.table {
             Table::Coil => Request::ReadCoils(address, count),
             Table::Discrete => Request::ReadDiscreteInputs(address, count),
@@ -181,13 +241,15 @@ impl ModbusClient {
         let count = usize::from(count);
         match (span.first.table, response) {
             // Bits arrive in whole bytes. The padding after the requested bits has no meaning.
-            (Table::Coil, Some(Response::ReadCoils(mut bits))) | (Table::Discrete, Some(Response::ReadDiscreteInputs(mut bits)))
+            (Table::Coil, Some(Response::ReadCoils(mut bits)))
+            | (Table::Discrete, Some(Response::ReadDiscreteInputs(mut bits)))
                 if bits.len() == count.next_multiple_of(8) =>
             {
                 bits.truncate(count);
                 Ok(RawData::Bits(bits))
             }
-            (Table::Input, Some(Response::ReadInputRegisters(words))) | (Table::Holding, Some(Response::ReadHoldingRegisters(words)))
+            (Table::Input, Some(Response::ReadInputRegisters(words)))
+            | (Table::Holding, Some(Response::ReadHoldingRegisters(words)))
                 if words.len() == count =>
             {
                 Ok(RawData::Words(words))
@@ -196,11 +258,15 @@ impl ModbusClient {
         }
     }
 
-    /// Returns whether the echo of a request with this function could be mistaken for its confirmation. A preceding read shows whether the
-    /// line echoes, and so removes the ambiguity.
+    /// Returns whether the echo of a request with this function could be mistaken for its
+    /// confirmation. A preceding read shows whether the line echoes, and so removes the ambiguity.
     pub(super) fn may_mistake_echo(&self, function: u8) -> bool {
-        let is_unknown = |connection: &Connection| connection.exchange.filter(|filter| filter.echo()) == Echo::Unknown;
-        self.options.framing == Framing::Rtu && response_equals_request(function) && self.connection.as_ref().is_some_and(is_unknown)
+        let is_unknown = |connection: &Connection| {
+            connection.exchange.filter(|filter| filter.echo()) == Echo::Unknown
+        };
+        self.options.framing == Framing::Rtu
+            && response_equals_request(function)
+            && self.connection.as_ref().is_some_and(is_unknown)
     }
 
     /// Returns when the next request may be sent.
@@ -213,8 +279,9 @@ impl ModbusClient {
         self.quiet_until = self.quiet_until.max(Instant::now() + time);
     }
 
-    /// Performs one request. `permit` is given for writes. Returns `None` if the guard refused the write, so that nothing was sent. The
-    /// connection stays open only in that case and after a valid response, including an exception.
+    /// Performs one request. `permit` is given for writes. Returns `None` if the guard refused the
+    /// write, so that nothing was sent. The connection stays open only in that case and after a
+    /// valid response, including an exception.
     pub(super) async fn call(
         &mut self,
         target: UnitTarget,
@@ -223,7 +290,11 @@ impl ModbusClient {
         describe_request: DescribeRequest<'_>,
     ) -> Result<Option<Result<Response, Exception>>, DriverError> {
         let Some(mut connection) = self.connection.take() else {
-            return Err(DriverError::unreachable(format!("{}: not connected to {}", describe_request(), self.link.peer())));
+            return Err(DriverError::unreachable(format!(
+                "{}: not connected to {}",
+                describe_request(),
+                self.link.peer()
+            )));
         };
         if self.quiet_until > Instant::now() {
             sleep_until(self.quiet_until).await;
@@ -232,7 +303,12 @@ impl ModbusClient {
             connection.socket.discard();
         }
         let sent_at = Instant::now();
-        let response = match timeout(target.timeout, connection.round_trip(target.unit_id, request, permit)).await {
+        let response = match timeout(
+            target.timeout,
+            connection.round_trip(target.unit_id, request, permit),
+        )
+        .await
+        {
             Ok(None) => Ok(None),
             Ok(Some(Ok(response))) => {
                 connection.exchange.filter(EchoFilter::handle_response);
@@ -243,10 +319,18 @@ impl ModbusClient {
                 self.tolerate_header_mismatch(&connection.exchange, describe_request)
                     .map(|()| Some(result.map_err(|refusal| refusal.exception)))
             }
-            Ok(Some(Err(error))) => Err(classify_error(&describe_request(), self.link.peer(), &error)),
+            Ok(Some(Err(error))) => Err(classify_error(
+                &describe_request(),
+                self.link.peer(),
+                &error,
+            )),
             Err(_) => {
                 connection.exchange.filter(EchoFilter::handle_timeout);
-                Err(self.timeout_error(connection.exchange.received_len(), target.timeout, describe_request))
+                Err(self.timeout_error(
+                    connection.exchange.received_len(),
+                    target.timeout,
+                    describe_request,
+                ))
             }
         };
         self.pause_for(self.options.pause);
@@ -263,24 +347,41 @@ impl ModbusClient {
         Ok(response.map(|response| response.map_err(|code| Exception::from_code(code.into()))))
     }
 
-    /// Closes the connection after a response that does not match its request, and returns the error.
+    /// Closes the connection after a response that does not match its request, and returns the
+    /// error.
     pub(super) fn reject_response(&mut self, describe_request: DescribeRequest<'_>) -> DriverError {
         self.close();
         // The correct response may still arrive.
         self.pause_for(self.options.after_timeout);
-        DriverError::protocol(format!("{}: the response from {} does not match the request", describe_request(), self.link.peer()))
+        DriverError::protocol(format!(
+            "{}: the response from {} does not match the request",
+            describe_request(),
+            self.link.peer()
+        ))
     }
 
-    /// Accepts a response whose transaction number or unit differs from the request's, if `modbus.loose` allows that.
-    fn tolerate_header_mismatch(&self, exchange: &SharedExchange, describe_request: DescribeRequest<'_>) -> Result<(), DriverError> {
+    /// Accepts a response whose transaction number or unit differs from the request's, if
+    /// `modbus.loose` allows that.
+    fn tolerate_header_mismatch(
+        &self,
+        exchange: &SharedExchange,
+        describe_request: DescribeRequest<'_>,
+    ) -> Result<(), DriverError> {
         // An RTU frame has no transaction number, so only the unit can differ.
         let (transaction, unit) = exchange
             .headers()
-            .map_or((false, true), |(sent, received)| (sent.transaction != received.transaction, sent.unit != received.unit));
+            .map_or((false, true), |(sent, received)| {
+                (
+                    sent.transaction != received.transaction,
+                    sent.unit != received.unit,
+                )
+            });
         let (mismatch, loose_values) = match (transaction, unit) {
             (true, false) if self.options.loose_transaction => return Ok(()),
             (false, true) if self.options.loose_unit => return Ok(()),
-            (true, true) if self.options.loose_transaction && self.options.loose_unit => return Ok(()),
+            (true, true) if self.options.loose_transaction && self.options.loose_unit => {
+                return Ok(());
+            }
             (true, false) => ("transaction number", r#""transaction""#),
             (false, true) => ("unit", r#""unit""#),
             _ => ("transaction number and unit", r#""transaction", "unit""#),
@@ -292,14 +393,23 @@ impl ModbusClient {
         )))
     }
 
-    fn timeout_error(&self, received_len: usize, timeout: Duration, describe_request: DescribeRequest<'_>) -> DriverError {
+    fn timeout_error(
+        &self,
+        received_len: usize,
+        timeout: Duration,
+        describe_request: DescribeRequest<'_>,
+    ) -> DriverError {
         let request_text = describe_request();
         let peer = self.link.peer();
         if received_len > 0 && self.options.framing == Framing::Rtu {
             let remedy = "check baud rate, parity and wiring, and that the timeout is long enough";
-            return DriverError::protocol(format!("{request_text}: {peer} sent an incomplete frame or a wrong checksum; {remedy}"));
+            return DriverError::protocol(format!(
+                "{request_text}: {peer} sent an incomplete frame or a wrong checksum; {remedy}"
+            ));
         }
-        DriverError::timeout(format!("{request_text}: no response from {peer} within {timeout:?}"))
+        DriverError::timeout(format!(
+            "{request_text}: no response from {peer} within {timeout:?}"
+        ))
     }
 }
 
@@ -316,9 +426,13 @@ impl Connection {
         let mut call = pin!(self.context.call(request));
         let response = poll_fn(|cx| {
             let polled = call.as_mut().poll(cx);
-            // If the guard refused the write, `tokio-modbus` still assumes that the frame was sent, and would wait for a response that
-            // cannot arrive.
-            if permit.is_some_and(|permit| permit.refusal().is_some()) { Poll::Ready(None) } else { polled.map(Some) }
+            // If the guard refused the write, `tokio-modbus` still assumes that the frame was sent,
+            // and would wait for a response that cannot arrive.
+            if permit.is_some_and(|permit| permit.refusal().is_some()) {
+                Poll::Ready(None)
+            } else {
+                polled.map(Some)
+            }
         });
         response.await
     }
@@ -327,21 +441,35 @@ impl Connection {
 /// Converts an error of `tokio-modbus` to a driver error.
 fn classify_error(request_text: &str, address: &str, error: &Error) -> DriverError {
     match error {
-        Error::Protocol(error) => DriverError::protocol(format!("{request_text}: invalid response from {address}: {error}")),
-        // The decoder uses these kinds for a bad value, an invalid size and a truncated frame. OS errors can have the same kinds, but they
-        // also have an error number.
+        Error::Protocol(error) => DriverError::protocol(format!(
+            "{request_text}: invalid response from {address}: {error}"
+        )),
+        // The decoder uses these kinds for a bad value, an invalid size and a truncated frame. OS
+        // errors can have the same kinds, but they also have an error number.
         Error::Transport(error) => match error.kind() {
-            io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput | io::ErrorKind::UnexpectedEof if error.raw_os_error().is_none() => {
-                DriverError::protocol(format!("{request_text}: invalid response from {address}: {error}"))
+            io::ErrorKind::InvalidData
+            | io::ErrorKind::InvalidInput
+            | io::ErrorKind::UnexpectedEof
+                if error.raw_os_error().is_none() =>
+            {
+                DriverError::protocol(format!(
+                    "{request_text}: invalid response from {address}: {error}"
+                ))
             }
             _ => connection_lost(request_text, address, error),
         },
     }
 }
 
-/// Creates the error for a lost connection. `tokio-modbus` reports a graceful close with the thread's last OS error, which is arbitrary.
+/// Creates the error for a lost connection. `tokio-modbus` reports a graceful close with the
+/// thread's last OS error, which is arbitrary.
 fn connection_lost(request_text: &str, address: &str, error: &io::Error) -> DriverError {
-    let reset = matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionAborted);
+    let reset = matches!(
+        error.kind(),
+        io::ErrorKind::ConnectionReset
+            | io::ErrorKind::BrokenPipe
+            | io::ErrorKind::ConnectionAborted
+    );
     let verb = if reset { "reset" } else { "closed" };
     DriverError::unreachable(format!("{request_text}: {address} {verb} the connection"))
 }

@@ -18,10 +18,15 @@ impl Descriptor for Modbus {
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
-        if device.driver == DriverKind::ModbusRtu { Capabilities::of_shared_line(device) } else { Capabilities::of_instrument(device) }
+        if device.driver == DriverKind::ModbusRtu {
+            Capabilities::of_shared_line(device)
+        } else {
+            Capabilities::of_instrument(device)
+        }
     }
 
-    /// The default pause of RTU is not omitted, because it outweighs a shorter pause of another device at the address.
+    /// The default pause of RTU is not omitted, because it outweighs a shorter pause of another
+    /// device at the address.
     fn omit_defaults(&self, device: &mut DeviceSpec) {
         if device.driver == DriverKind::ModbusTcp {
             device.modbus.pause = device.modbus.pause.filter(|pause| !pause.is_zero());
@@ -30,8 +35,17 @@ impl Descriptor for Modbus {
 
     /// Returns one number for each register or bit.
     fn probe_answers(&self, response: String) -> Vec<String> {
-        let Ok(values) = serde_json::from_str::<Vec<serde_json::Value>>(&response) else { return vec![response] };
-        values.iter().map(|value| value.as_bool().map_or_else(|| value.to_string(), |bit| u8::from(bit).to_string())).collect()
+        let Ok(values) = serde_json::from_str::<Vec<serde_json::Value>>(&response) else {
+            return vec![response];
+        };
+        values
+            .iter()
+            .map(|value| {
+                value
+                    .as_bool()
+                    .map_or_else(|| value.to_string(), |bit| u8::from(bit).to_string())
+            })
+            .collect()
     }
 
     fn explore<'a>(&self, request: &'a Exploration) -> BoxFuture<'a, Result<Catalog, DriverError>> {

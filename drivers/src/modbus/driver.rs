@@ -4,7 +4,9 @@ use super::codec::{EncodedWrite, TagCodec};
 use super::write::{FunctionChoice, Writer};
 use super::{Framing, LinkOptions, ModbusClient, Span, UnitTarget, fence, plan};
 use crate::bus::{BusSpec, UnchangedDevices};
-use crate::driver::{Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::driver::{
+    Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading, WriteError, WriteRequest,
+};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
 use labkeeper_model::site::{DeviceSpec, Fencing, ModbusOptions, Register, WriteFunctions};
@@ -22,7 +24,8 @@ pub struct ModbusDriver {
     /// The longest timeout of any device.
     timeout: Duration,
     extra_timeout: Duration,
-    /// How long a serial line may still carry a response to its previous owner. It is cleared once the wait has been scheduled.
+    /// How long a serial line may still carry a response to its previous owner. It is cleared once
+    /// the wait has been scheduled.
     initial_wait: Option<Duration>,
 }
 
@@ -44,10 +47,17 @@ impl Device {
     fn new((name, spec): (&Name, &DeviceSpec)) -> Self {
         Self {
             name: name.clone(),
-            target: UnitTarget { unit_id: spec.unit_id, timeout: spec.timeout },
+            target: UnitTarget {
+                unit_id: spec.unit_id,
+                timeout: spec.timeout,
+            },
             options: spec.modbus,
             functions: FunctionChoice::new(spec.modbus.write),
-            fence: if let Fencing::DeviceToken { register } = spec.fencing { Some(register) } else { None },
+            fence: if let Fencing::DeviceToken { register } = spec.fencing {
+                Some(register)
+            } else {
+                None
+            },
             tags: spec.tags.values().map(TagCodec::of).collect(),
             can_shift: false,
             is_in_step: false,
@@ -55,14 +65,22 @@ impl Device {
     }
 
     fn spans(&self, tags: &[usize]) -> Vec<(Span, usize)> {
-        tags.iter().filter_map(|tag| Some((self.tags[*tag].as_ref()?.span(), *tag))).collect()
+        tags.iter()
+            .filter_map(|tag| Some((self.tags[*tag].as_ref()?.span(), *tag)))
+            .collect()
     }
 }
 
-/// Returns the maximum number of frames in one write to a device: one for each register, or a read and two write functions.
+/// Returns the maximum number of frames in one write to a device: one for each register, or a read
+/// and two write functions.
 fn frames_max(device: &DeviceSpec) -> u32 {
-    let one_by_one = device.tags.values().filter(|tag| device.modbus.write == WriteFunctions::Single && tag.access.is_writable());
-    one_by_one.map(|tag| tag.value_type.cells().into()).fold(3, u32::max)
+    let one_by_one = device
+        .tags
+        .values()
+        .filter(|tag| device.modbus.write == WriteFunctions::Single && tag.access.is_writable());
+    one_by_one
+        .map(|tag| tag.value_type.cells().into())
+        .fold(3, u32::max)
 }
 
 impl ModbusDriver {
@@ -71,21 +89,49 @@ impl ModbusDriver {
     pub fn new(spec: &BusSpec, link: Link) -> Self {
         let devices = spec.devices.values();
         let options = LinkOptions::of(Framing::of(spec.driver), devices.clone());
-        let timeout = devices.clone().map(|device| device.timeout).max().unwrap_or_default();
+        let timeout = devices
+            .clone()
+            .map(|device| device.timeout)
+            .max()
+            .unwrap_or_default();
         let initial_wait = (options.framing == Framing::Rtu).then_some(timeout);
-        // A claim takes at most two frames, and the bus already allows three timeouts. On a serial line, a read that detects an echo may
-        // come first.
-        let frames = devices.map(frames_max).max().unwrap_or(1) + u32::from(options.framing == Framing::Rtu);
-        let silence = options.after_connect.max(options.after_timeout).max(initial_wait.unwrap_or_default());
-        // Without transaction numbers, the first read after a timeout is followed by up to two pauses and two repetitions.
+        // A claim takes at most two frames, and the bus already allows three timeouts. On a serial
+        // line, a read that detects an echo may come first.
+        let frames =
+            devices.map(frames_max).max().unwrap_or(1) + u32::from(options.framing == Framing::Rtu);
+        let silence = options
+            .after_connect
+            .max(options.after_timeout)
+            .max(initial_wait.unwrap_or_default());
+        // Without transaction numbers, the first read after a timeout is followed by up to two
+        // pauses and two repetitions.
         let lacks_numbers = options.framing == Framing::Rtu || options.loose_transaction;
-        let recovery = if lacks_numbers { 4 * timeout + 2 * options.pause } else { Duration::ZERO };
-        let tag_count = |unit| spec.devices.values().filter(|device| device.unit_id == unit).map(|device| device.tags.len()).sum::<usize>();
-        let with_shift = |device: Device| Device { can_shift: lacks_numbers && tag_count(device.target.unit_id) > 1, ..device };
-        let extra_timeout = silence + recovery + options.pause * (frames + 2) + timeout * (frames - 1);
+        let recovery = if lacks_numbers {
+            4 * timeout + 2 * options.pause
+        } else {
+            Duration::ZERO
+        };
+        let tag_count = |unit| {
+            spec.devices
+                .values()
+                .filter(|device| device.unit_id == unit)
+                .map(|device| device.tags.len())
+                .sum::<usize>()
+        };
+        let with_shift = |device: Device| Device {
+            can_shift: lacks_numbers && tag_count(device.target.unit_id) > 1,
+            ..device
+        };
+        let extra_timeout =
+            silence + recovery + options.pause * (frames + 2) + timeout * (frames - 1);
         Self {
             client: ModbusClient::new(link, options),
-            devices: spec.devices.iter().map(Device::new).map(with_shift).collect(),
+            devices: spec
+                .devices
+                .iter()
+                .map(Device::new)
+                .map(with_shift)
+                .collect(),
             timeout,
             extra_timeout,
             initial_wait,
@@ -93,8 +139,15 @@ impl ModbusDriver {
     }
 
     fn writer<'w>(&'w mut self, device: usize, permit: &'w Arc<SendPermit>) -> Writer<'w> {
-        let Device { target, functions, .. } = &mut self.devices[device];
-        Writer { client: &mut self.client, target: *target, functions, permit }
+        let Device {
+            target, functions, ..
+        } = &mut self.devices[device];
+        Writer {
+            client: &mut self.client,
+            target: *target,
+            functions,
+            permit,
+        }
     }
 }
 
@@ -102,11 +155,17 @@ impl Driver for ModbusDriver {
     type Query = Span;
 
     fn plan(&self, device: usize, tags: &[usize]) -> Vec<ReadRequest<Span>> {
-        plan::plan(self.devices[device].spans(tags), &self.devices[device].options)
+        plan::plan(
+            self.devices[device].spans(tags),
+            &self.devices[device].options,
+        )
     }
 
     fn narrow(&self, device: usize, refused: &ReadRequest<Span>) -> Option<Vec<ReadRequest<Span>>> {
-        plan::halve(self.devices[device].spans(&refused.tags), &self.devices[device].options)
+        plan::halve(
+            self.devices[device].spans(&refused.tags),
+            &self.devices[device].options,
+        )
     }
 
     fn extra_timeout(&self) -> Duration {
@@ -119,7 +178,8 @@ impl Driver for ModbusDriver {
 
     async fn connect(&mut self) -> Result<(), DriverError> {
         self.client.connect().await?;
-        self.client.pause_for(self.initial_wait.take().unwrap_or_default());
+        self.client
+            .pause_for(self.initial_wait.take().unwrap_or_default());
         Ok(())
     }
 
@@ -135,30 +195,61 @@ impl Driver for ModbusDriver {
         self.devices[device].fence.is_some()
     }
 
-    async fn claim(&mut self, device: usize, epoch: Epoch, permit: &Arc<SendPermit>) -> Result<(), WriteError> {
+    async fn claim(
+        &mut self,
+        device: usize,
+        epoch: Epoch,
+        permit: &Arc<SendPermit>,
+    ) -> Result<(), WriteError> {
         let not_sent = |error: DriverError| WriteError::NotSent(error.into());
-        let register = self.devices[device].fence.ok_or_else(|| not_sent(DriverError::permanent("the device has no fence register")))?;
-        match self.writer(device, permit).write_data(register, &fence::claim(epoch).map_err(not_sent)?).await {
+        let register = self.devices[device]
+            .fence
+            .ok_or_else(|| not_sent(DriverError::permanent("the device has no fence register")))?;
+        match self
+            .writer(device, permit)
+            .write_data(register, &fence::claim(epoch).map_err(not_sent)?)
+            .await
+        {
             Err(WriteError::Refused(refusal)) => {
                 let Device { name, target, .. } = &self.devices[device];
-                let stored = self.client.read(*target, fence::span(register)).await.ok().as_ref().and_then(fence::decode_epoch);
-                Err(WriteError::Refused(fence::classify_refusal(name.as_str(), epoch, refusal, stored)))
+                let stored = self
+                    .client
+                    .read(*target, fence::span(register))
+                    .await
+                    .ok()
+                    .as_ref()
+                    .and_then(fence::decode_epoch);
+                Err(WriteError::Refused(fence::classify_refusal(
+                    name.as_str(),
+                    epoch,
+                    refusal,
+                    stored,
+                )))
             }
             outcome => outcome,
         }
     }
 
-    async fn read(&mut self, device: usize, request: &ReadRequest<Span>) -> Result<Vec<Reading>, DriverError> {
+    async fn read(
+        &mut self,
+        device: usize,
+        request: &ReadRequest<Span>,
+    ) -> Result<Vec<Reading>, DriverError> {
         let device = &mut self.devices[device];
         let data = if device.can_shift && !device.is_in_step {
             self.client.read_in_step(device.target, request.query).await
         } else {
             self.client.read(device.target, request.query).await
         };
-        device.is_in_step = data.as_ref().err().is_none_or(|error| device.is_in_step && error.device_responded());
+        device.is_in_step = data
+            .as_ref()
+            .err()
+            .is_none_or(|error| device.is_in_step && error.device_responded());
         let data = data?;
         let reading = |tag: &usize| {
-            let Some(codec) = &device.tags[*tag] else { return Reading::Bad(BadReason::Configuration, NO_REGISTER.into()) };
+            let Some(codec) = &device.tags[*tag] else {
+                return Reading::Bad(BadReason::Configuration, NO_REGISTER.into());
+            };
             match codec.decode(&data, request.query.first.address) {
                 Ok(value) => Reading::Value(value),
                 Err(error) => Reading::Bad(error.reason(), format!("{}: {error}", codec.source)),
@@ -171,31 +262,66 @@ impl Driver for ModbusDriver {
         true
     }
 
-    async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
+    async fn write(
+        &mut self,
+        request: &WriteRequest,
+        permit: &Arc<SendPermit>,
+    ) -> Result<Delivery, WriteError> {
         let unencodable = |reason: String| WriteError::NotSent(NotSentReason::Unencodable(reason));
-        let codec = self.devices[request.device].tags[request.tag].as_ref().ok_or_else(|| unencodable(NO_REGISTER.into()))?;
+        let codec = self.devices[request.device].tags[request.tag]
+            .as_ref()
+            .ok_or_else(|| unencodable(NO_REGISTER.into()))?;
         let source = codec.source;
-        let change = codec.encode(&request.value).map_err(|reason| unencodable(format!("{source}: {reason}")))?;
+        let change = codec
+            .encode(&request.value)
+            .map_err(|reason| unencodable(format!("{source}: {reason}")))?;
         let mut writer = self.writer(request.device, permit);
         match change {
             EncodedWrite::Whole(data) => writer.write_data(source.first, &data).await?,
-            EncodedWrite::Bits { mask, bits } if source.read_modify_write => writer.read_modify_write(source.first, mask, bits).await?,
-            EncodedWrite::Bits { mask, bits } => writer.write_masked(source.first, mask, bits).await?,
+            EncodedWrite::Bits { mask, bits } if source.read_modify_write => {
+                writer.read_modify_write(source.first, mask, bits).await?
+            }
+            EncodedWrite::Bits { mask, bits } => {
+                writer.write_masked(source.first, mask, bits).await?
+            }
         }
         Ok(Delivery::Confirmed)
     }
 
-    /// The query is a start address and a count, such as `holding:0+20`. The response is the raw data as JSON.
+    /// The query is a start address and a count, such as `holding:0+20`. The response is the raw
+    /// data as JSON.
     async fn probe(&mut self, unit_id: u8, query: &str) -> Result<String, DriverError> {
+        let span = query.split_once('+').and_then(|(first, count)| {
+            Some(Span {
+                first: Register::parse(first)?,
+                count: count.parse().ok()?,
+            })
+        });
         let span =
-            query.split_once('+').and_then(|(first, count)| Some(Span { first: Register::parse(first)?, count: count.parse().ok()? }));
-        let span = span.filter(|span| (1..=plan::read_count_max(span.first.table)).contains(&span.count));
-        let span = span.ok_or_else(|| DriverError::permanent(format!("{query:?} is not a range for one request, such as holding:0+20")))?;
-        let data = self.client.read(UnitTarget { unit_id, timeout: self.timeout }, span).await?;
+            span.filter(|span| (1..=plan::read_count_max(span.first.table)).contains(&span.count));
+        let span = span.ok_or_else(|| {
+            DriverError::permanent(format!(
+                "{query:?} is not a range for one request, such as holding:0+20"
+            ))
+        })?;
+        let data = self
+            .client
+            .read(
+                UnitTarget {
+                    unit_id,
+                    timeout: self.timeout,
+                },
+                span,
+            )
+            .await?;
         Ok(serde_json::to_string(&data).expect("a list of numbers or booleans always serializes"))
     }
 
-    async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
+    async fn inherit(
+        &mut self,
+        old: &mut Self,
+        unchanged: &UnchangedDevices,
+    ) -> Result<(), DriverError> {
         self.client.inherit(&mut old.client);
         self.initial_wait = old.initial_wait;
         for (&from, &to) in unchanged {

@@ -1,10 +1,12 @@
 //! Detects and removes the echo of a two-wire RS-485 adapter. Does no I/O.
 //!
-//! Such an adapter receives every request that it sends. The response to functions 5, 6 and 22 equals the request, so the echo of a write
-//! looks exactly like the device's confirmation. The response to any other function differs from its request, and shows whether the line
-//! echoes. A write is therefore sent only once it is known whether the line echoes.
+//! Such an adapter receives every request that it sends. The response to functions 5, 6 and 22
+//! equals the request, so the echo of a write looks exactly like the device's confirmation. The
+//! response to any other function differs from its request, and shows whether the line echoes. A
+//! write is therefore sent only once it is known whether the line echoes.
 
-/// The maximum number of bytes that may arrive for one request: sixteen frames of maximum length. More counts as a flood.
+/// The maximum number of bytes that may arrive for one request: sixteen frames of maximum length.
+/// More counts as a flood.
 pub(super) const RECEIVED_MAX: usize = 4_096;
 
 /// Whether a serial line returns each request before the response.
@@ -34,7 +36,10 @@ pub(super) struct EchoFilter {
 
 impl EchoFilter {
     pub(super) fn new(echo: Echo) -> Self {
-        Self { echo, ..Self::default() }
+        Self {
+            echo,
+            ..Self::default()
+        }
     }
 
     pub(super) const fn echo(&self) -> Echo {
@@ -57,7 +62,13 @@ impl EchoFilter {
             return Ok(());
         }
         // A line driver that switches on can put a stray byte before the echo.
-        let Some(start) = self.received.windows(self.request.len().max(1)).position(|window| window == self.request) else { return Ok(()) };
+        let Some(start) = self
+            .received
+            .windows(self.request.len().max(1))
+            .position(|window| window == self.request)
+        else {
+            return Ok(());
+        };
         (self.echo, self.is_removed) = (Echo::Present, true);
         if self.consumed > 0 {
             return Err("the line echoes requests; the echo is removed from the next request on");
@@ -66,7 +77,8 @@ impl EchoFilter {
         Ok(())
     }
 
-    /// Returns up to `max` bytes of the response. Bytes that may still turn out to be the echo are held back.
+    /// Returns up to `max` bytes of the response. Bytes that may still turn out to be the echo are
+    /// held back.
     pub(super) fn take_response(&mut self, max: usize) -> &[u8] {
         let awaits_echo = match self.echo {
             Echo::Present => !self.is_removed,
@@ -92,14 +104,19 @@ impl EchoFilter {
         self.echo = match self.echo {
             // The echo was damaged, or the adapter was replaced.
             Echo::Present if !self.is_removed => Echo::Unknown,
-            // An adapter echoes even if the device is silent. A short response can also equal the start of its request.
-            Echo::Unknown if self.can_detect() && self.request.starts_with(&self.received) => Echo::Absent,
+            // An adapter echoes even if the device is silent. A short response can also equal the
+            // start of its request.
+            Echo::Unknown if self.can_detect() && self.request.starts_with(&self.received) => {
+                Echo::Absent
+            }
             echo => echo,
         };
     }
 
     fn can_detect(&self) -> bool {
-        self.request.get(1).is_some_and(|function| !response_equals_request(*function))
+        self.request
+            .get(1)
+            .is_some_and(|function| !response_equals_request(*function))
     }
 }
 
@@ -112,20 +129,30 @@ mod tests {
     const WRITE: [u8; 8] = [1, 6, 0, 0, 0, 1, 0x48, 0x0a];
 
     /// Feeds the bytes one at a time; returns the filter and the bytes that reach the decoder.
-    fn exchange(echo: Echo, request: &[u8], line: &[&[u8]]) -> (EchoFilter, Result<Vec<u8>, &'static str>) {
+    fn exchange(
+        echo: Echo,
+        request: &[u8],
+        line: &[&[u8]],
+    ) -> (EchoFilter, Result<Vec<u8>, &'static str>) {
         let mut filter = EchoFilter::new(echo);
         filter.handle_sent(request);
-        let passed = line.concat().into_iter().try_fold(vec![], |mut passed, byte| {
-            filter.handle_received(&[byte])?;
-            passed.extend(filter.take_response(256));
-            Ok(passed)
-        });
+        let passed = line
+            .concat()
+            .into_iter()
+            .try_fold(vec![], |mut passed, byte| {
+                filter.handle_received(&[byte])?;
+                passed.extend(filter.take_response(256));
+                Ok(passed)
+            });
         (filter, passed)
     }
 
     #[test]
     fn read_detects_whether_the_line_echoes() {
-        for (line, expected) in [(&[&READ[..], &VALUE][..], Echo::Present), (&[&VALUE[..]][..], Echo::Absent)] {
+        for (line, expected) in [
+            (&[&READ[..], &VALUE][..], Echo::Present),
+            (&[&VALUE[..]][..], Echo::Absent),
+        ] {
             let (mut filter, passed) = exchange(Echo::Unknown, &READ, line);
             filter.handle_response();
             assert_eq!((filter.echo(), passed), (expected, Ok(VALUE.to_vec())));
@@ -135,9 +162,19 @@ mod tests {
     #[test]
     fn with_echo_only_the_second_copy_confirms_a_write() {
         assert_eq!(exchange(Echo::Present, &WRITE, &[&WRITE]).1, Ok(vec![]));
-        assert_eq!(exchange(Echo::Present, &WRITE, &[&[0], &WRITE]).1, Ok(vec![]), "after a stray byte");
-        assert_eq!(exchange(Echo::Present, &WRITE, &[&WRITE, &WRITE]).1, Ok(WRITE.to_vec()));
-        assert_eq!(exchange(Echo::Absent, &WRITE, &[&WRITE]).1, Ok(WRITE.to_vec()));
+        assert_eq!(
+            exchange(Echo::Present, &WRITE, &[&[0], &WRITE]).1,
+            Ok(vec![]),
+            "after a stray byte"
+        );
+        assert_eq!(
+            exchange(Echo::Present, &WRITE, &[&WRITE, &WRITE]).1,
+            Ok(WRITE.to_vec())
+        );
+        assert_eq!(
+            exchange(Echo::Absent, &WRITE, &[&WRITE]).1,
+            Ok(WRITE.to_vec())
+        );
     }
 
     #[test]
@@ -155,7 +192,13 @@ mod tests {
             filter.handle_timeout();
             filter.echo()
         };
-        assert_eq!([after(Echo::Present, &READ), after(Echo::Present, &[])], [Echo::Present, Echo::Unknown]);
-        assert_eq!([after(Echo::Unknown, &[]), after(Echo::Unknown, &[0xff])], [Echo::Absent, Echo::Unknown]);
+        assert_eq!(
+            [after(Echo::Present, &READ), after(Echo::Present, &[])],
+            [Echo::Present, Echo::Unknown]
+        );
+        assert_eq!(
+            [after(Echo::Unknown, &[]), after(Echo::Unknown, &[0xff])],
+            [Echo::Absent, Echo::Unknown]
+        );
     }
 }

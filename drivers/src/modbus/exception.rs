@@ -87,21 +87,32 @@ impl Exception {
         }
     }
 
-    /// Converts the exception to a driver error. `request` describes the request for the error message.
+    /// Converts the exception to a driver error. `request` describes the request for the error
+    /// message.
     ///
-    /// A gateway's exceptions do not come from the device. Code 11 is a timeout at the gateway, so a write may have reached the device. For
-    /// a read, code 5 means "not ready yet". The standard reports too large a quantity with code 3, but many devices use 2 or 4.
+    /// A gateway's exceptions do not come from the device. Code 11 is a timeout at the gateway, so
+    /// a write may have reached the device. For a read, code 5 means "not ready yet". The standard
+    /// reports too large a quantity with code 3, but many devices use 2 or 4.
     #[must_use]
     pub fn into_error(self, request: &str) -> DriverError {
         let message = format!("{request}: {self}");
         match self {
-            Self::Acknowledge | Self::ServerDeviceBusy => DriverError::Transient { cause: TransientCause::Busy, message },
+            Self::Acknowledge | Self::ServerDeviceBusy => DriverError::Transient {
+                cause: TransientCause::Busy,
+                message,
+            },
             Self::GatewayTargetFailedToRespond => DriverError::timeout(message),
             Self::GatewayPathUnavailable => DriverError::unreachable(message),
             Self::IllegalDataAddress | Self::IllegalDataValue | Self::ServerDeviceFailure => {
-                DriverError::Refused { narrower_may_work: true, message }
+                DriverError::Refused {
+                    narrower_may_work: true,
+                    message,
+                }
             }
-            _ => DriverError::Refused { narrower_may_work: false, message },
+            _ => DriverError::Refused {
+                narrower_may_work: false,
+                message,
+            },
         }
     }
 }
@@ -123,21 +134,64 @@ mod tests {
             let exception = Exception::from_code(code);
             assert_eq!(exception.code(), code);
             if !matches!(exception, Exception::Other(_)) {
-                assert!(names.insert(exception.name()), "{exception} has a duplicate name");
+                assert!(
+                    names.insert(exception.name()),
+                    "{exception} has a duplicate name"
+                );
             }
         }
-        assert_eq!(names.len(), 10, "the specification defines nine codes, and an older version one more");
+        assert_eq!(
+            names.len(),
+            10,
+            "the specification defines nine codes, and an older version one more"
+        );
     }
 
     #[test]
     fn exceptions_map_to_the_right_driver_errors() {
         let error = |code| Exception::from_code(code).into_error("read input:0");
-        assert!((2..=4).all(|code| matches!(error(code), DriverError::Refused { narrower_may_work: true, .. })));
-        assert!(error(5).device_responded(), "code 5 must not affect other tags");
-        assert!(matches!(error(1), DriverError::Refused { narrower_may_work: false, .. }));
-        assert!(matches!(error(6), DriverError::Transient { cause: TransientCause::Busy, .. }));
-        assert!(matches!(error(10), DriverError::Transient { cause: TransientCause::Unreachable, .. }));
-        assert!(matches!(error(11), DriverError::Transient { cause: TransientCause::Timeout, .. }));
-        assert_eq!(error(2).to_string(), "read input:0: exception 2, illegal data address");
+        assert!((2..=4).all(|code| matches!(
+            error(code),
+            DriverError::Refused {
+                narrower_may_work: true,
+                ..
+            }
+        )));
+        assert!(
+            error(5).device_responded(),
+            "code 5 must not affect other tags"
+        );
+        assert!(matches!(
+            error(1),
+            DriverError::Refused {
+                narrower_may_work: false,
+                ..
+            }
+        ));
+        assert!(matches!(
+            error(6),
+            DriverError::Transient {
+                cause: TransientCause::Busy,
+                ..
+            }
+        ));
+        assert!(matches!(
+            error(10),
+            DriverError::Transient {
+                cause: TransientCause::Unreachable,
+                ..
+            }
+        ));
+        assert!(matches!(
+            error(11),
+            DriverError::Transient {
+                cause: TransientCause::Timeout,
+                ..
+            }
+        ));
+        assert_eq!(
+            error(2).to_string(),
+            "read input:0: exception 2, illegal data address"
+        );
     }
 }

@@ -11,7 +11,8 @@
 
 /// The length of the header in bytes, including the unit.
 pub const HEADER_LEN: usize = 7;
-/// The maximum length of a protocol data unit: the 256 bytes of a serial frame, minus address and checksum (Modbus V1.1b3, 4.1).
+/// The maximum length of a protocol data unit: the 256 bytes of a serial frame, minus address and
+/// checksum (Modbus V1.1b3, 4.1).
 pub const PDU_LEN_MAX: usize = 253;
 
 /// A valid MBAP header.
@@ -31,14 +32,20 @@ impl Header {
     pub fn parse(bytes: &[u8; HEADER_LEN]) -> Option<Self> {
         let length = usize::from(u16::from_be_bytes([bytes[4], bytes[5]]));
         let plausible = bytes[2] == 0 && bytes[3] == 0 && (2..=PDU_LEN_MAX + 1).contains(&length);
-        plausible.then(|| Self { transaction: u16::from_be_bytes([bytes[0], bytes[1]]), unit: bytes[6], pdu_len: length - 1 })
+        plausible.then(|| Self {
+            transaction: u16::from_be_bytes([bytes[0], bytes[1]]),
+            unit: bytes[6],
+            pdu_len: length - 1,
+        })
     }
 
     /// Serializes the header.
     #[must_use]
     pub fn to_bytes(self) -> [u8; HEADER_LEN] {
         let [t0, t1] = self.transaction.to_be_bytes();
-        let [l0, l1] = u16::try_from(self.pdu_len + 1).unwrap_or(u16::MAX).to_be_bytes();
+        let [l0, l1] = u16::try_from(self.pdu_len + 1)
+            .unwrap_or(u16::MAX)
+            .to_be_bytes();
         [t0, t1, 0, 0, l0, l1, self.unit]
     }
 }
@@ -68,7 +75,9 @@ impl HeaderValidator {
             self.header_len += taken;
             bytes = &bytes[taken..];
             if self.header_len == HEADER_LEN {
-                let Some(header) = Header::parse(&self.header) else { return false };
+                let Some(header) = Header::parse(&self.header) else {
+                    return false;
+                };
                 self.remaining = header.pdu_len;
                 self.header_len = 0;
             }
@@ -84,12 +93,28 @@ mod tests {
 
     #[test]
     fn header_round_trips_and_invalid_headers_are_rejected() {
-        let header = Header { transaction: 0x1234, unit: 9, pdu_len: 5 };
+        let header = Header {
+            transaction: 0x1234,
+            unit: 9,
+            pdu_len: 5,
+        };
         assert_eq!(header.to_bytes(), [0x12, 0x34, 0, 0, 0, 6, 9]);
         assert_eq!(Header::parse(&header.to_bytes()), Some(header));
-        assert_eq!(Header::parse(&[0, 0, 1, 0, 0, 6, 1]), None, "wrong protocol identifier");
-        assert_eq!(Header::parse(&[0, 0, 0, 0, 0, 1, 1]), None, "no function code");
-        assert_eq!(Header::parse(&[0, 0, 0, 0, 0, 255, 1]), None, "longer than a frame can be");
+        assert_eq!(
+            Header::parse(&[0, 0, 1, 0, 0, 6, 1]),
+            None,
+            "wrong protocol identifier"
+        );
+        assert_eq!(
+            Header::parse(&[0, 0, 0, 0, 0, 1, 1]),
+            None,
+            "no function code"
+        );
+        assert_eq!(
+            Header::parse(&[0, 0, 0, 0, 0, 255, 1]),
+            None,
+            "longer than a frame can be"
+        );
         assert_eq!(Header::parse(b"HTTP/1."), None);
     }
 

@@ -8,8 +8,9 @@
 //!
 //! A *cell* is one addressable item of a Modbus table: a bit or a 16-bit register.
 //!
-//! Sources: MODBUS Application Protocol Specification V1.1b3 (the protocol data unit), MODBUS Messaging on TCP/IP Implementation Guide
-//! V1.0b (the header before it) and MODBUS over Serial Line V1.02 (RTU).
+//! Sources: MODBUS Application Protocol Specification V1.1b3 (the protocol data unit), MODBUS
+//! Messaging on TCP/IP Implementation Guide V1.0b (the header before it) and MODBUS over Serial
+//! Line V1.02 (RTU).
 
 mod client;
 mod codec;

@@ -1,4 +1,5 @@
-//! Tests that a plan covers every tag exactly once, respects the device's limits, and reads nothing else.
+//! Tests that a plan covers every tag exactly once, respects the device's limits, and reads nothing
+//! else.
 
 use super::*;
 use Table::{Coil, Discrete, Holding, Input};
@@ -8,11 +9,21 @@ use std::collections::BTreeSet;
 type Shape = (Table, u16, u16);
 
 fn tags(shapes: impl IntoIterator<Item = Shape>) -> Vec<(Span, usize)> {
-    shapes.into_iter().map(|(table, address, count)| Span { first: Register { table, address }, count }).zip(0..).collect()
+    shapes
+        .into_iter()
+        .map(|(table, address, count)| Span {
+            first: Register { table, address },
+            count,
+        })
+        .zip(0..)
+        .collect()
 }
 
 fn shapes(requests: &[ReadRequest<Span>]) -> Vec<Shape> {
-    requests.iter().map(|r| (r.query.first.table, r.query.first.address, r.query.count)).collect()
+    requests
+        .iter()
+        .map(|r| (r.query.first.table, r.query.first.address, r.query.count))
+        .collect()
 }
 
 fn planned(tag_shapes: impl IntoIterator<Item = Shape>) -> Vec<Shape> {
@@ -21,8 +32,16 @@ fn planned(tag_shapes: impl IntoIterator<Item = Shape>) -> Vec<Shape> {
 
 #[test]
 fn adjacent_tags_share_a_request_and_gaps_split_it() {
-    let all = [(Holding, 0, 2), (Holding, 2, 1), (Holding, 4, 4), (Input, 3, 1)];
-    assert_eq!(planned(all), [(Input, 3, 1), (Holding, 0, 3), (Holding, 4, 4)]);
+    let all = [
+        (Holding, 0, 2),
+        (Holding, 2, 1),
+        (Holding, 4, 4),
+        (Input, 3, 1),
+    ];
+    assert_eq!(
+        planned(all),
+        [(Input, 3, 1), (Holding, 0, 3), (Holding, 4, 4)]
+    );
 }
 
 #[test]
@@ -32,26 +51,47 @@ fn two_tags_on_one_register_are_read_once() {
 
 #[test]
 fn request_ends_at_the_protocol_limit_without_splitting_a_tag() {
-    assert_eq!(planned((0..63).map(|i| (Holding, i * 2, 2))), [(Holding, 0, 124), (Holding, 124, 2)]);
-    assert_eq!(planned((0..2_001).map(|i| (Coil, i, 1))), [(Coil, 0, 2_000), (Coil, 2_000, 1)]);
+    assert_eq!(
+        planned((0..63).map(|i| (Holding, i * 2, 2))),
+        [(Holding, 0, 124), (Holding, 124, 2)]
+    );
+    assert_eq!(
+        planned((0..2_001).map(|i| (Coil, i, 1))),
+        [(Coil, 0, 2_000), (Coil, 2_000, 1)]
+    );
 }
 
 #[test]
 fn halving_omits_the_gap_and_never_splits_one_register() {
-    let options = ModbusOptions { gap: 10, ..ModbusOptions::default() };
-    let halves = halve(tags([(Holding, 0, 1), (Holding, 0, 1), (Holding, 0, 1), (Holding, 9, 2)]), &options).unwrap();
+    let options = ModbusOptions {
+        gap: 10,
+        ..ModbusOptions::default()
+    };
+    let halves = halve(
+        tags([
+            (Holding, 0, 1),
+            (Holding, 0, 1),
+            (Holding, 0, 1),
+            (Holding, 9, 2),
+        ]),
+        &options,
+    )
+    .unwrap();
     assert_eq!(shapes(&halves), [(Holding, 0, 1), (Holding, 9, 2)]);
     assert_eq!(halve(tags([(Holding, 0, 1); 16]), &options), None);
 }
 
 fn any_shape() -> impl Strategy<Value = Shape> {
-    // Dense addresses make adjacent tags, overlaps and limits common. The highest addresses test for overflow.
+    // Dense addresses make adjacent tags, overlaps and limits common. The highest addresses test
+    // for overflow.
     let address = prop_oneof![0u16..400, 0u16..6_000, 65_300u16..=65_535];
     let table = prop::sample::select(vec![Coil, Discrete, Input, Holding]);
-    (table, address, prop_oneof![4 => 1u16..=4, 1 => 1u16..=125]).prop_map(|(table, address, count)| {
-        let count = if table.is_bits() { 1 } else { count };
-        (table, address.min(u16::MAX - (count - 1)), count)
-    })
+    (table, address, prop_oneof![4 => 1u16..=4, 1 => 1u16..=125]).prop_map(
+        |(table, address, count)| {
+            let count = if table.is_bits() { 1 } else { count };
+            (table, address.min(u16::MAX - (count - 1)), count)
+        },
+    )
 }
 
 proptest! {

@@ -4,10 +4,10 @@
 //!   registers ──(word order)──► bytes ──(type)──► raw value ──(x scale + offset)──► value in the tag's unit
 //! ```
 //!
-//! - In this module, the high byte of a register comes first. `word_order` selects which register of a number comes first. It does not
-//!   apply to strings.
-//! - An `f32` is widened through its shortest decimal form. A device's 20.1 therefore reads 20.1, not 20.100000381469727, and a readback
-//!   compares equal to the value that was set.
+//! - In this module, the high byte of a register comes first. `word_order` selects which register
+//!   of a number comes first. It does not apply to strings.
+//! - An `f32` is widened through its shortest decimal form. A device's 20.1 therefore reads 20.1,
+//!   not 20.100000381469727, and a readback compares equal to the value that was set.
 //!
 //! This module does not depend on tags, requests or devices.
 
@@ -58,7 +58,9 @@ impl RegisterValueError {
     #[must_use]
     pub const fn reason(self) -> BadReason {
         match self {
-            Self::WrongShape | Self::NotText | Self::InvalidBcd(_) | Self::InvalidFlags(_) => BadReason::Protocol,
+            Self::WrongShape | Self::NotText | Self::InvalidBcd(_) | Self::InvalidFlags(_) => {
+                BadReason::Protocol
+            }
             Self::Invalid(_) | Self::Exponent(_) => BadReason::NoValue,
             Self::NotFinite => BadReason::DeviceError,
         }
@@ -72,11 +74,17 @@ impl Layout {
     /// Returns [`RegisterValueError`] if the data is not valid for this layout.
     pub fn decode(&self, data: &RawData, offset: usize) -> Result<Value, RegisterValueError> {
         if let RawData::Bits(_) = data {
-            let bit = data.bit(offset).filter(|_| self.value_type == ValueType::Bool);
+            let bit = data
+                .bit(offset)
+                .filter(|_| self.value_type == ValueType::Bool);
             return bit.map(Value::Bool).ok_or(RegisterValueError::WrongShape);
         }
-        let words = data.words(offset, usize::from(self.value_type.cells())).ok_or(RegisterValueError::WrongShape)?;
-        self.scale.apply(self.raw(words)?).ok_or(RegisterValueError::NotFinite)
+        let words = data
+            .words(offset, usize::from(self.value_type.cells()))
+            .ok_or(RegisterValueError::WrongShape)?;
+        self.scale
+            .apply(self.raw(words)?)
+            .ok_or(RegisterValueError::NotFinite)
     }
 
     /// Encodes a value as registers.
@@ -84,16 +92,28 @@ impl Layout {
     /// # Errors
     /// Returns [`TagValueError`] if the registers cannot hold the value.
     pub fn encode(&self, value: &Value) -> Result<Vec<u16>, TagValueError> {
-        let wrong_type = TagValueError::WrongType { expected: self.value_type, got: value.kind() };
+        let wrong_type = TagValueError::WrongType {
+            expected: self.value_type,
+            got: value.kind(),
+        };
         let bytes = match (self.value_type, value) {
             (ValueType::Bool, Value::Bool(bit)) => return Ok(vec![u16::from(*bit)]),
             (ValueType::Text(len), Value::Text(text)) => return encode_text(text.as_bytes(), len),
-            (kind, Value::I64(v)) if kind.is_integer() && self.scale.is_identity() => self.encode_integer(i128::from(*v))?,
-            (kind, Value::U64(v)) if kind.is_integer() && self.scale.is_identity() => self.encode_integer(i128::from(*v))?,
-            (kind, _) if kind.is_number() => self.encode_number(value.as_f64().ok_or(wrong_type)?)?,
+            (kind, Value::I64(v)) if kind.is_integer() && self.scale.is_identity() => {
+                self.encode_integer(i128::from(*v))?
+            }
+            (kind, Value::U64(v)) if kind.is_integer() && self.scale.is_identity() => {
+                self.encode_integer(i128::from(*v))?
+            }
+            (kind, _) if kind.is_number() => {
+                self.encode_number(value.as_f64().ok_or(wrong_type)?)?
+            }
             _ => return Err(wrong_type),
         };
-        let mut words: Vec<u16> = bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]])).collect();
+        let mut words: Vec<u16> = bytes
+            .chunks_exact(2)
+            .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
+            .collect();
         if self.word_order == WordOrder::Little {
             words.reverse();
         }
@@ -107,7 +127,8 @@ impl Layout {
         }
         let raw = self.scale.raw(value);
         match self.value_type {
-            // The conversion rounds to the nearest `f32`. A value that is too large becomes infinity, which this guard rejects.
+            // The conversion rounds to the nearest `f32`. A value that is too large becomes
+            // infinity, which this guard rejects.
             ValueType::F32 if (raw as f32).is_finite() => Ok((raw as f32).to_be_bytes().to_vec()),
             ValueType::F64 if raw.is_finite() => Ok(raw.to_be_bytes().to_vec()),
             ValueType::F32 | ValueType::F64 => Err(self.out_of_range()),
@@ -119,15 +140,23 @@ impl Layout {
     /// Encodes a raw integer as the big-endian bytes of the type.
     fn encode_integer(&self, raw: i128) -> Result<Vec<u8>, TagValueError> {
         let raw = match self.value_type {
-            ValueType::Bcd16 | ValueType::Bcd32 if !(0..100_000_000).contains(&raw) => return Err(self.out_of_range()),
-            ValueType::Bcd16 | ValueType::Bcd32 => (0..8).map(|place| (raw / 10_i128.pow(place) % 10) << (4 * place)).sum(),
+            ValueType::Bcd16 | ValueType::Bcd32 if !(0..100_000_000).contains(&raw) => {
+                return Err(self.out_of_range());
+            }
+            ValueType::Bcd16 | ValueType::Bcd32 => (0..8)
+                .map(|place| (raw / 10_i128.pow(place) % 10) << (4 * place))
+                .sum(),
             _ => raw,
         };
         match self.value_type {
             ValueType::I16 => i16::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
-            ValueType::U16 | ValueType::Bcd16 => u16::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
+            ValueType::U16 | ValueType::Bcd16 => {
+                u16::try_from(raw).map(|v| v.to_be_bytes().to_vec())
+            }
             ValueType::I32 => i32::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
-            ValueType::U32 | ValueType::Bcd32 => u32::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
+            ValueType::U32 | ValueType::Bcd32 => {
+                u32::try_from(raw).map(|v| v.to_be_bytes().to_vec())
+            }
             ValueType::I64 => i64::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
             _ => u64::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
         }
@@ -142,13 +171,18 @@ impl Layout {
     /// Returns the error for a value whose raw number is not between `low` and `high`.
     pub(super) fn range_error(&self, low: f64, high: f64) -> TagValueError {
         let (a, b) = (self.scale.value(low), self.scale.value(high));
-        TagValueError::OutOfRange { min: a.min(b), max: a.max(b) }
+        TagValueError::OutOfRange {
+            min: a.min(b),
+            max: a.max(b),
+        }
     }
 
     /// Decodes the unscaled value. `words` must have the length of the type.
     pub(super) fn raw(&self, words: &[u16]) -> Result<Value, RegisterValueError> {
         if let ValueType::Text(len) = self.value_type {
-            return String::from_utf8(text_bytes(words, len)).map(Value::Text).map_err(|_| RegisterValueError::NotText);
+            return String::from_utf8(text_bytes(words, len))
+                .map(Value::Text)
+                .map_err(|_| RegisterValueError::NotText);
         }
         let mut bits = 0u64;
         let mut shift_in = |word: &u16| bits = bits << 16 | u64::from(*word);
@@ -162,7 +196,9 @@ impl Layout {
             ValueType::I32 => Value::I64(i64::from(bits as u32 as i32)),
             ValueType::I64 => Value::I64(bits as i64),
             ValueType::U16 | ValueType::U32 | ValueType::U64 => Value::U64(bits),
-            ValueType::Bcd16 | ValueType::Bcd32 => Value::U64(decode_bcd(bits).ok_or(RegisterValueError::InvalidBcd(bits))?),
+            ValueType::Bcd16 | ValueType::Bcd32 => {
+                Value::U64(decode_bcd(bits).ok_or(RegisterValueError::InvalidBcd(bits))?)
+            }
             ValueType::F32 => Value::F64(widen(f32::from_bits(bits as u32))),
             ValueType::F64 | ValueType::Text(_) => Value::F64(f64::from_bits(bits)),
         })
@@ -171,12 +207,22 @@ impl Layout {
 
 /// Decodes eight BCD digits of four bits each.
 fn decode_bcd(bits: u64) -> Option<u64> {
-    (0..8).rev().map(|place| bits >> (4 * place) & 0xf).try_fold(0, |number, digit| (digit <= 9).then_some(number * 10 + digit))
+    (0..8)
+        .rev()
+        .map(|place| bits >> (4 * place) & 0xf)
+        .try_fold(0, |number, digit| {
+            (digit <= 9).then_some(number * 10 + digit)
+        })
 }
 
 /// Returns the bytes of a string, which ends at the first zero byte, or after `len` bytes.
 pub(super) fn text_bytes(words: &[u16], len: u16) -> Vec<u8> {
-    words.iter().flat_map(|word| word.to_be_bytes()).take(usize::from(len)).take_while(|byte| *byte != 0).collect()
+    words
+        .iter()
+        .flat_map(|word| word.to_be_bytes())
+        .take(usize::from(len))
+        .take_while(|byte| *byte != 0)
+        .collect()
 }
 
 /// Encodes the bytes of a string as the registers of a `string(len)`.
@@ -185,11 +231,17 @@ pub(super) fn encode_text(text: &[u8], len: u16) -> Result<Vec<u16>, TagValueErr
         return Err(TagValueError::TooLong { max: len });
     }
     if text.contains(&0) {
-        return Err(TagValueError::WrongType { expected: ValueType::Text(len), got: "text with a zero byte in it" });
+        return Err(TagValueError::WrongType {
+            expected: ValueType::Text(len),
+            got: "text with a zero byte in it",
+        });
     }
     let mut bytes = text.to_vec();
     bytes.resize(usize::from(ValueType::Text(len).cells()) * 2, 0);
-    Ok(bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]])).collect())
+    Ok(bytes
+        .chunks_exact(2)
+        .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
+        .collect())
 }
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
-//! The layer between the socket and `tokio-modbus`. Validates incoming bytes, and holds a write back until its permit check passes.
+//! The layer between the socket and `tokio-modbus`. Validates incoming bytes, and holds a write
+//! back until its permit check passes.
 //!
-//! For incoming data, `tokio-modbus` waits for as many bytes as a header's length field announces before it validates anything. Noise with
-//! a large "length" would therefore look like a slow device until the timeout. This layer ends the connection at the first invalid header.
-//! That also limits the data that a peer can make the client buffer to one frame of 260 bytes. RTU has no header; for RTU, this layer
-//! removes the echo of the request.
+//! For incoming data, `tokio-modbus` waits for as many bytes as a header's length field announces
+//! before it validates anything. Noise with a large "length" would therefore look like a slow
+//! device until the timeout. This layer ends the connection at the first invalid header. That also
+//! limits the data that a peer can make the client buffer to one frame of 260 bytes. RTU has no
+//! header; for RTU, this layer removes the echo of the request.
 //!
-//! For outgoing data, if the current exchange has a [`SendPermit`], the next frame is that permit's write and is sent through
-//! [`crate::socket`].
+//! For outgoing data, if the current exchange has a [`SendPermit`], the next frame is that permit's
+//! write and is sent through [`crate::socket`].
 //!
 //! This module does not depend on function codes or values.
 
@@ -27,7 +29,8 @@ use tokio::net::TcpStream;
 /// The longest RTU frame (Modbus over Serial Line V1.02, 2.5.1).
 const RTU_FRAME_MAX: usize = 256;
 
-/// A shared socket, so that the client can still inspect it while `tokio-modbus` owns the transport.
+/// A shared socket, so that the client can still inspect it while `tokio-modbus` owns the
+/// transport.
 #[derive(Clone, Debug)]
 pub(super) struct SharedSocket(Arc<Mutex<TcpStream>>);
 
@@ -43,7 +46,8 @@ impl SharedSocket {
     /// Discards unsolicited data, and returns its length.
     pub(super) fn discard(&self) -> usize {
         // Ignore the error: if the connection has ended, the next request reports that.
-        recv(&*self.0.lock(), &mut [0; RECEIVED_MAX], RecvFlags::DONTWAIT).map_or(0, |(length, _)| length)
+        recv(&*self.0.lock(), &mut [0; RECEIVED_MAX], RecvFlags::DONTWAIT)
+            .map_or(0, |(length, _)| length)
     }
 }
 
@@ -58,13 +62,21 @@ impl Socket for SharedSocket {
 }
 
 impl AsyncRead for SharedSocket {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut *self.0.lock()).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for SharedSocket {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut *self.0.lock()).poll_write(cx, bytes)
     }
 
@@ -78,8 +90,8 @@ impl AsyncWrite for SharedSocket {
     }
 }
 
-/// The state of the current exchange, shared by the client and the transport. The client sets the permit of a write here, and reads what
-/// was sent and received.
+/// The state of the current exchange, shared by the client and the transport. The client sets the
+/// permit of a write here, and reads what was sent and received.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SharedExchange(Arc<Mutex<Exchange>>);
 
@@ -98,7 +110,10 @@ struct Exchange {
 impl SharedExchange {
     /// Creates the state for a line whose echo behaviour is `echo`.
     pub(super) fn new(echo: Echo) -> Self {
-        Self(Arc::new(Mutex::new(Exchange { filter: EchoFilter::new(echo), ..Exchange::default() })))
+        Self(Arc::new(Mutex::new(Exchange {
+            filter: EchoFilter::new(echo),
+            ..Exchange::default()
+        })))
     }
 
     /// Gives access to the echo filter of the current request.
@@ -106,10 +121,15 @@ impl SharedExchange {
         action(&mut self.0.lock().filter)
     }
 
-    /// Starts a new exchange. Frames are sent under `permit` until the next call. With `None`, they are sent unchecked.
+    /// Starts a new exchange. Frames are sent under `permit` until the next call. With `None`, they
+    /// are sent unchecked.
     pub(super) fn reset(&self, permit: Option<Arc<SendPermit>>) {
         let mut exchange = self.0.lock();
-        *exchange = Exchange { permit, filter: EchoFilter::new(exchange.filter.echo()), ..Exchange::default() };
+        *exchange = Exchange {
+            permit,
+            filter: EchoFilter::new(exchange.filter.echo()),
+            ..Exchange::default()
+        };
     }
 
     /// Returns the number of received bytes, not counting an echo.
@@ -120,11 +140,14 @@ impl SharedExchange {
     /// Returns the headers of the request and its response, or `None` for RTU.
     pub(super) fn headers(&self) -> Option<(Header, Header)> {
         let exchange = self.0.lock();
-        exchange.request_header.zip(Header::parse(&exchange.response_start))
+        exchange
+            .request_header
+            .zip(Header::parse(&exchange.response_start))
     }
 }
 
-/// A stream that validates incoming frames and guards writes. An invalid header is an error of kind `InvalidData`.
+/// A stream that validates incoming frames and guards writes. An invalid header is an error of kind
+/// `InvalidData`.
 #[derive(Debug)]
 pub(super) struct Transport<S> {
     socket: S,
@@ -136,16 +159,25 @@ pub(super) struct Transport<S> {
 impl<S> Transport<S> {
     /// Wraps `socket`, whose next incoming byte must be the start of a frame.
     pub(super) fn new(socket: S, exchange: SharedExchange, framing: Framing) -> Self {
-        Self { socket, validator: (framing == Framing::Tcp).then(HeaderValidator::default), exchange }
+        Self {
+            socket,
+            validator: (framing == Framing::Tcp).then(HeaderValidator::default),
+            exchange,
+        }
     }
 }
 
 impl<S: AsyncRead + Unpin> Transport<S> {
-    fn poll_read_without_echo(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read_without_echo(
+        &mut self,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let mut bytes = [0; RTU_FRAME_MAX];
         loop {
             let capacity = buf.remaining();
-            self.exchange.filter(|filter| buf.put_slice(filter.take_response(capacity)));
+            self.exchange
+                .filter(|filter| buf.put_slice(filter.take_response(capacity)));
             if capacity == 0 || buf.remaining() < capacity {
                 return Poll::Ready(Ok(()));
             }
@@ -154,14 +186,20 @@ impl<S: AsyncRead + Unpin> Transport<S> {
             if received.filled().is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            let accepted = self.exchange.filter(|filter| filter.handle_received(received.filled()));
+            let accepted = self
+                .exchange
+                .filter(|filter| filter.handle_received(received.filled()));
             accepted.map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))?;
         }
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Transport<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         if self.validator.is_some() {
             ready!(Pin::new(&mut self.socket).poll_read(cx, buf))?;
@@ -170,29 +208,55 @@ impl<S: AsyncRead + Unpin> AsyncRead for Transport<S> {
         }
         let received = &buf.filled()[before..];
         let invalid = |reason| Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, reason)));
-        if self.validator.as_mut().is_some_and(|validator| !validator.feed(received)) {
+        if self
+            .validator
+            .as_mut()
+            .is_some_and(|validator| !validator.feed(received))
+        {
             return invalid("not a Modbus TCP header");
         }
-        let Exchange { response_start, received_len, .. } = &mut *self.exchange.0.lock();
-        response_start.iter_mut().skip(*received_len).zip(received).for_each(|(slot, byte)| *slot = *byte);
+        let Exchange {
+            response_start,
+            received_len,
+            ..
+        } = &mut *self.exchange.0.lock();
+        response_start
+            .iter_mut()
+            .skip(*received_len)
+            .zip(received)
+            .for_each(|(slot, byte)| *slot = *byte);
         *received_len += received.len();
-        if *received_len > RECEIVED_MAX { invalid("more bytes arrived than any response can have") } else { Poll::Ready(Ok(())) }
+        if *received_len > RECEIVED_MAX {
+            invalid("more bytes arrived than any response can have")
+        } else {
+            Poll::Ready(Ok(()))
+        }
     }
 }
 
 impl<S: Socket + AsyncWrite + Unpin> AsyncWrite for Transport<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, frame: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        frame: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let mut exchange = self.exchange.0.lock();
-        exchange.request_header =
-            exchange.request_header.or_else(|| self.validator.as_ref().and(frame.first_chunk()).and_then(Header::parse));
+        exchange.request_header = exchange.request_header.or_else(|| {
+            self.validator
+                .as_ref()
+                .and(frame.first_chunk())
+                .and_then(Header::parse)
+        });
         if self.validator.is_none() {
             exchange.filter.handle_sent(frame);
         }
         let permit = exchange.permit.clone();
         drop(exchange);
-        let Some(permit) = permit else { return Pin::new(&mut self.socket).poll_write(cx, frame) };
-        // `tokio-modbus` keeps a frame until the transport accepts it, and would send it later. A refused frame is therefore reported as
-        // written, and dropped.
+        let Some(permit) = permit else {
+            return Pin::new(&mut self.socket).poll_write(cx, frame);
+        };
+        // `tokio-modbus` keeps a frame until the transport accepts it, and would send it later. A
+        // refused frame is therefore reported as written, and dropped.
         socket::poll_send(&self.socket, cx, frame, &permit).map_ok(|_| frame.len())
     }
 

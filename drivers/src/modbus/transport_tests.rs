@@ -32,7 +32,11 @@ struct FakeSocket(Arc<Mutex<Script>>);
 
 impl FakeSocket {
     fn writable(behaviors: impl IntoIterator<Item = SendBehavior>) -> Self {
-        let script = Script { writable: true, behaviors: behaviors.into_iter().collect(), ..Script::default() };
+        let script = Script {
+            writable: true,
+            behaviors: behaviors.into_iter().collect(),
+            ..Script::default()
+        };
         Self(Arc::new(Mutex::new(script)))
     }
 
@@ -45,7 +49,11 @@ impl Socket for FakeSocket {
     fn poll_writable(&self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut script = self.0.lock();
         script.log.push("writable?");
-        if script.writable { Poll::Ready(Ok(())) } else { Poll::Pending }
+        if script.writable {
+            Poll::Ready(Ok(()))
+        } else {
+            Poll::Pending
+        }
     }
 
     fn try_send(&self, bytes: &[u8]) -> io::Result<usize> {
@@ -68,13 +76,21 @@ impl Socket for FakeSocket {
 }
 
 impl AsyncRead for FakeSocket {
-    fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        _: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Poll::Pending
     }
 }
 
 impl AsyncWrite for FakeSocket {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.0.lock().log.push("plain");
         Poll::Ready(self.try_send(bytes))
     }
@@ -94,7 +110,11 @@ fn logging_permit(fake: &FakeSocket, allowed: &Arc<Mutex<bool>>) -> Arc<SendPerm
     let allowed = Arc::clone(allowed);
     let guard = move || {
         log.0.lock().log.push("guard");
-        if *allowed.lock() { Ok(()) } else { Err("no".to_owned()) }
+        if *allowed.lock() {
+            Ok(())
+        } else {
+            Err("no".to_owned())
+        }
     };
     Arc::new(SendPermit::new(Box::new(guard), Arc::new(SystemClock)))
 }
@@ -117,7 +137,10 @@ fn poll_write(transport: &mut Transport<FakeSocket>, frame: &[u8]) -> Poll<io::R
 fn guard_is_called_between_socket_readiness_and_send() {
     let fake = FakeSocket::writable([]);
     let permit = logging_permit(&fake, &allowed_flag());
-    assert!(matches!(poll_write(&mut transport(&fake, &permit), b"frame"), Poll::Ready(Ok(5))));
+    assert!(matches!(
+        poll_write(&mut transport(&fake, &permit), b"frame"),
+        Poll::Ready(Ok(5))
+    ));
     assert_eq!(fake.0.lock().log, ["writable?", "guard", "send"]);
     assert!(permit.was_sent());
 }
@@ -131,8 +154,14 @@ fn guard_change_while_the_socket_is_full_is_respected() {
     assert!(poll_write(&mut transport, b"frame").is_pending());
     *allowed.lock() = false;
     fake.0.lock().writable = true;
-    assert!(matches!(poll_write(&mut transport, b"frame"), Poll::Ready(Ok(5))), "accepted, so that the crate discards it");
-    assert_eq!((fake.sent(), permit.refusal(), permit.was_sent()), (0, Some("no"), false));
+    assert!(
+        matches!(poll_write(&mut transport, b"frame"), Poll::Ready(Ok(5))),
+        "accepted, so that the crate discards it"
+    );
+    assert_eq!(
+        (fake.sent(), permit.refusal(), permit.was_sent()),
+        (0, Some("no"), false)
+    );
 }
 
 #[test]
@@ -146,7 +175,17 @@ fn guard_is_called_again_after_would_block() {
     *allowed.lock() = false;
     fake.0.lock().writable = true;
     assert!(poll_write(&mut transport, b"frame").is_ready());
-    assert_eq!(fake.0.lock().log, ["writable?", "guard", "send", "writable?", "writable?", "guard"]);
+    assert_eq!(
+        fake.0.lock().log,
+        [
+            "writable?",
+            "guard",
+            "send",
+            "writable?",
+            "writable?",
+            "guard"
+        ]
+    );
     assert_eq!((fake.sent(), permit.refusal()), (0, Some("no")));
 }
 
@@ -154,7 +193,10 @@ fn guard_is_called_again_after_would_block() {
 fn partial_send_counts_as_sent_and_fails_the_connection() {
     let fake = FakeSocket::writable([SendBehavior::Part(3)]);
     let permit = logging_permit(&fake, &allowed_flag());
-    assert!(matches!(poll_write(&mut transport(&fake, &permit), b"frame"), Poll::Ready(Err(_))));
+    assert!(matches!(
+        poll_write(&mut transport(&fake, &permit), b"frame"),
+        Poll::Ready(Err(_))
+    ));
     assert!(permit.was_sent());
 }
 
@@ -162,7 +204,10 @@ fn partial_send_counts_as_sent_and_fails_the_connection() {
 fn failed_send_does_not_count_as_sent() {
     let fake = FakeSocket::writable([SendBehavior::Broken]);
     let permit = logging_permit(&fake, &allowed_flag());
-    assert!(matches!(poll_write(&mut transport(&fake, &permit), b"frame"), Poll::Ready(Err(_))));
+    assert!(matches!(
+        poll_write(&mut transport(&fake, &permit), b"frame"),
+        Poll::Ready(Err(_))
+    ));
     assert!(!permit.was_sent());
 }
 
@@ -172,7 +217,10 @@ fn tokio_modbus_writes_its_longest_frame_in_one_call() {
     let permit = logging_permit(&fake, &allowed_flag());
     let mut context = tcp::attach(transport(&fake, &permit));
     let request = Request::WriteMultipleRegisters(0, Cow::Owned(vec![7; 123]));
-    assert!(context.call(request).now_or_never().is_none(), "the call waits for the response");
+    assert!(
+        context.call(request).now_or_never().is_none(),
+        "the call waits for the response"
+    );
     assert_eq!(fake.0.lock().log, ["writable?", "guard", "send"]);
     assert_eq!(fake.sent(), 7 + 6 + 2 * 123);
 }
@@ -184,10 +232,24 @@ fn refused_frame_is_not_sent_with_the_next_request() {
     let exchange = SharedExchange::default();
     let mut context = tcp::attach(Transport::new(fake.clone(), exchange.clone(), Framing::Tcp));
     exchange.reset(Some(permit));
-    assert!(context.call(Request::WriteSingleRegister(0, 7)).now_or_never().is_none());
+    assert!(
+        context
+            .call(Request::WriteSingleRegister(0, 7))
+            .now_or_never()
+            .is_none()
+    );
     exchange.reset(None);
-    assert!(context.call(Request::ReadHoldingRegisters(0, 1)).now_or_never().is_none());
+    assert!(
+        context
+            .call(Request::ReadHoldingRegisters(0, 1))
+            .now_or_never()
+            .is_none()
+    );
     let script = fake.0.lock();
     assert_eq!(script.log, ["writable?", "guard", "plain", "send"]);
-    assert_eq!((script.sent.len(), script.sent[7]), (12, 3), "only the read request was sent");
+    assert_eq!(
+        (script.sent.len(), script.sent[7]),
+        (12, 3),
+        "only the read request was sent"
+    );
 }

@@ -1,7 +1,8 @@
 //! Builds the payload of a write. Does no I/O.
 //!
-//! `{value}`, `{label}`, `{unit}` and `{id}` are replaced, and other braces are literal. If the template is JSON, string values are
-//! escaped. Otherwise a user who may set the text of a display could inject any key into the command.
+//! `{value}`, `{label}`, `{unit}` and `{id}` are replaced, and other braces are literal. If the
+//! template is JSON, string values are escaped. Otherwise a user who may set the text of a display
+//! could inject any key into the command.
 
 use crate::driver::WriteRequest;
 use crate::scale::Scale;
@@ -10,11 +11,26 @@ use labkeeper_model::site::TagSpec;
 use serde_json::Value as Json;
 
 /// Fills in the template.
-pub(super) fn payload(template: &str, tag: &TagSpec, unit_id: u8, request: &WriteRequest) -> String {
+pub(super) fn payload(
+    template: &str,
+    tag: &TagSpec,
+    unit_id: u8,
+    request: &WriteRequest,
+) -> String {
     let value = raw(tag, &request.value);
-    let label = tag.labels.label(&request.value).map_or_else(|| value.clone(), Json::from);
-    let fields = [("{value}", value), ("{label}", label), ("{unit}", unit_id.into()), ("{id}", request.id.as_str().into())];
-    let blank = fields.iter().fold(template.to_owned(), |text, (name, _)| text.replace(name, "1"));
+    let label = tag
+        .labels
+        .label(&request.value)
+        .map_or_else(|| value.clone(), Json::from);
+    let fields = [
+        ("{value}", value),
+        ("{label}", label),
+        ("{unit}", unit_id.into()),
+        ("{id}", request.id.as_str().into()),
+    ];
+    let blank = fields.iter().fold(template.to_owned(), |text, (name, _)| {
+        text.replace(name, "1")
+    });
     let is_json = serde_json::from_str::<Json>(&blank).is_ok_and(|json| !json.is_number());
 
     let mut message = String::new();
@@ -62,15 +78,43 @@ mod tests {
     use rand::{RngExt as _, SeedableRng as _};
 
     fn filled(template: &str, tag: &TagSpec, value: Value) -> String {
-        payload(template, tag, 3, &WriteRequest { device: 0, tag: 0, value, id: "7-1".into(), step: None })
+        payload(
+            template,
+            tag,
+            3,
+            &WriteRequest {
+                device: 0,
+                tag: 0,
+                value,
+                id: "7-1".into(),
+                step: None,
+            },
+        )
     }
 
     #[test]
     fn payload_contains_the_raw_value_or_its_label() {
-        let tenths = TagSpec { value_type: ValueType::I16, scale: 0.1, ..TagSpec::default() };
-        assert_eq!(filled(r#"{"ch{unit}":{value},"id":"{id}"}"#, &tenths, Value::F64(-0.3)), r#"{"ch3":-3,"id":"7-1"}"#);
-        let switch = TagSpec { labels: Labels([(1, "ON".to_owned())].into()), ..TagSpec::default() };
-        assert_eq!([1, 2].map(|code| filled("{label} {x}", &switch, Value::U64(code))), ["ON {x}", "2 {x}"]);
+        let tenths = TagSpec {
+            value_type: ValueType::I16,
+            scale: 0.1,
+            ..TagSpec::default()
+        };
+        assert_eq!(
+            filled(
+                r#"{"ch{unit}":{value},"id":"{id}"}"#,
+                &tenths,
+                Value::F64(-0.3)
+            ),
+            r#"{"ch3":-3,"id":"7-1"}"#
+        );
+        let switch = TagSpec {
+            labels: Labels([(1, "ON".to_owned())].into()),
+            ..TagSpec::default()
+        };
+        assert_eq!(
+            [1, 2].map(|code| filled("{label} {x}", &switch, Value::U64(code))),
+            ["ON {x}", "2 {x}"]
+        );
     }
 
     #[test]
@@ -78,10 +122,17 @@ mod tests {
         let pieces = ["\"", "\\", "{id}", "\n", "}", ",\"heat\":1", "ä"];
         for seed in 0..1_000 {
             let mut rng = StdRng::seed_from_u64(seed);
-            let text: String = (0..rng.random_range(0..6)).map(|_| pieces[rng.random_range(0..pieces.len())]).collect();
+            let text: String = (0..rng.random_range(0..6))
+                .map(|_| pieces[rng.random_range(0..pieces.len())])
+                .collect();
             let sent = |template| filled(template, &TagSpec::default(), Value::Text(text.clone()));
-            let json = serde_json::from_str::<Json>(&sent(r#"{"a\"":"<{value}>","b":{value}}"#)).ok();
-            assert_eq!(json, Some(serde_json::json!({ "a\"": format!("<{text}>"), "b": text })), "seed {seed}");
+            let json =
+                serde_json::from_str::<Json>(&sent(r#"{"a\"":"<{value}>","b":{value}}"#)).ok();
+            assert_eq!(
+                json,
+                Some(serde_json::json!({ "a\"": format!("<{text}>"), "b": text })),
+                "seed {seed}"
+            );
             assert_eq!(sent("{value}"), text, "seed {seed}");
         }
     }

@@ -16,12 +16,19 @@ pub(crate) struct Mqtt;
 impl Descriptor for Mqtt {
     fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
         let (options, clock) = (parts.options.clone(), Arc::clone(&parts.clock));
-        parts.open(move |spec, link| MqttDriver::new(spec, link, options.clone(), Arc::clone(&clock)))
+        parts.open(move |spec, link| {
+            MqttDriver::new(spec, link, options.clone(), Arc::clone(&clock))
+        })
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
         // A node that is not the owner has its own client id.
-        Capabilities { allows_other_connections: true, has_separate_messages: true, has_login: true, ..Capabilities::of_instrument(device) }
+        Capabilities {
+            allows_other_connections: true,
+            has_separate_messages: true,
+            has_login: true,
+            ..Capabilities::of_instrument(device)
+        }
     }
 
     fn waits_for_push(&self, device: &DeviceSpec, _: &TagSpec) -> bool {

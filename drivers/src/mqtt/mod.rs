@@ -1,4 +1,5 @@
-//! MQTT 5: a driver for devices that publish readings to a broker and receive commands from it, and a publisher for outgoing data.
+//! MQTT 5: a driver for devices that publish readings to a broker and receive commands from it, and
+//! a publisher for outgoing data.
 //!
 //! ```text
 //!   driver.rs ──┬── topics.rs ── value.rs   messages -> tag updates    (pure)
@@ -10,8 +11,8 @@
 //!       └── tls.rs      verification of the broker's certificate
 //! ```
 //!
-//! The owner of a segment connects with the segment's client id, so the broker disconnects the previous owner. Messages are never queued,
-//! and never resent after a reconnect.
+//! The owner of a segment connects with the segment's client id, so the broker disconnects the
+//! previous owner. Messages are never queued, and never resent after a reconnect.
 
 mod access;
 mod command;

@@ -1,4 +1,5 @@
-//! A publish-only connection. It publishes retained messages, and a status topic that shows whether they are still being updated.
+//! A publish-only connection. It publishes retained messages, and a status topic that shows whether
+//! they are still being updated.
 //!
 //! This module does not interpret the messages.
 
@@ -14,31 +15,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The maximum number of messages that the broker has not processed yet. They take about 40 kB, so a ping behind them gets through in time
-/// on a link of 100 kbit/s.
+/// The maximum number of messages that the broker has not processed yet. They take about 40 kB, so
+/// a ping behind them gets through in time on a link of 100 kbit/s.
 const BATCH_MAX: usize = 256;
-/// How often `online` is repeated. RabbitMQ sends no retained messages to a wildcard subscription. With this interval, such a subscriber
-/// gets the status within half a minute.
+/// How often `online` is repeated. RabbitMQ sends no retained messages to a wildcard subscription.
+/// With this interval, such a subscriber gets the status within half a minute.
 const ONLINE_INTERVAL: Duration = Duration::from_secs(25);
 
-/// A connection that publishes retained messages. However it ends, the broker then retains `offline` on the status topic. Drop it after an
-/// error.
+/// A connection that publishes retained messages. However it ends, the broker then retains
+/// `offline` on the status topic. Drop it after an error.
 pub struct RetainedPublisher {
     session: BrokerSession,
     broker: String,
     status: String,
-    /// The topics on which the broker has acknowledged a message. A topic is removed when its retained message is deleted.
+    /// The topics on which the broker has acknowledged a message. A topic is removed when its
+    /// retained message is deleted.
     accepted: BTreeSet<String>,
     /// When `online` was last published.
     online_at: Option<Instant>,
 }
 
 impl RetainedPublisher {
-    /// Connects with the client id of `role`, which disconnects the node that had this role before. That node's `offline` is published
-    /// before any message of this connection. `has_role` is checked immediately before CONNECT is sent.
+    /// Connects with the client id of `role`, which disconnects the node that had this role before.
+    /// That node's `offline` is published before any message of this connection. `has_role` is
+    /// checked immediately before CONNECT is sent.
     ///
     /// # Errors
-    /// Fails if the broker is unreachable or refuses the connection, or if another node has taken over the role.
+    /// Fails if the broker is unreachable or refuses the connection, or if another node has taken
+    /// over the role.
     pub async fn open(
         spec: &PublishSpec,
         access: &BrokerAccess,
@@ -46,18 +50,39 @@ impl RetainedPublisher {
         status: String,
         has_role: impl Fn() -> bool,
     ) -> Result<Self, DriverError> {
-        let link = Link { address: spec.mqtt.clone(), source: None, write_timeout: SILENCE_MAX, gate: None };
+        let link = Link {
+            address: spec.mqtt.clone(),
+            source: None,
+            write_timeout: SILENCE_MAX,
+            gate: None,
+        };
         let mut session = BrokerSession::open(&link, &spec.login, access).await?;
         if !has_role() {
-            return Err(DriverError::Fenced { newest: None, message: "another node has taken over publishing".into() });
+            return Err(DriverError::Fenced {
+                newest: None,
+                message: "another node has taken over publishing".into(),
+            });
         }
-        session.log_in(access.client_id(role), Some(LastWill::new(&status, "offline", QoS::AtLeastOnce, true))).await?;
-        Ok(Self { session, broker: link.address, status, accepted: BTreeSet::new(), online_at: None })
+        session
+            .log_in(
+                access.client_id(role),
+                Some(LastWill::new(&status, "offline", QoS::AtLeastOnce, true)),
+            )
+            .await?;
+        Ok(Self {
+            session,
+            broker: link.address,
+            status,
+            accepted: BTreeSet::new(),
+            online_at: None,
+        })
     }
 
-    /// Publishes (topic, payload) pairs as retained messages. An empty payload deletes the retained message. A topic must not appear twice.
+    /// Publishes (topic, payload) pairs as retained messages. An empty payload deletes the retained
+    /// message. A topic must not appear twice.
     ///
-    /// The first value on each topic is sent at QoS 1, because a broker does not report that it refuses a message at QoS 0.
+    /// The first value on each topic is sent at QoS 1, because a broker does not report that it
+    /// refuses a message at QoS 0.
     ///
     /// # Errors
     /// Fails if the broker refuses a topic, or the connection has ended.
@@ -70,7 +95,12 @@ impl RetainedPublisher {
                 first_messages.push((topic.clone(), payload.clone()));
                 continue;
             }
-            frames.push(packet::publish(None, topic, payload, MessageLifetime::Retained));
+            frames.push(packet::publish(
+                None,
+                topic,
+                payload,
+                MessageLifetime::Retained,
+            ));
         }
         self.publish_acknowledged(&first_messages).await?;
         for (topic, _) in first_messages {
@@ -84,8 +114,13 @@ impl RetainedPublisher {
     }
 
     /// Publishes retained messages at QoS 1, and waits until the broker has accepted all of them.
-    async fn publish_acknowledged(&mut self, messages: &[(String, String)]) -> Result<(), DriverError> {
-        let Self { session, broker, .. } = self;
+    async fn publish_acknowledged(
+        &mut self,
+        messages: &[(String, String)],
+    ) -> Result<(), DriverError> {
+        let Self {
+            session, broker, ..
+        } = self;
         let window = usize::from(session.receive_max).clamp(1, BATCH_MAX);
         let mut unsent = messages.iter();
         let mut unacknowledged = BTreeMap::new();
@@ -94,7 +129,12 @@ impl RetainedPublisher {
             for (topic, payload) in unsent.by_ref().take(window - unacknowledged.len()) {
                 let id = session.next_id();
                 unacknowledged.insert(id, topic);
-                frames.extend_from_slice(&packet::publish(Some(id), topic, payload, MessageLifetime::Retained));
+                frames.extend_from_slice(&packet::publish(
+                    Some(id),
+                    topic,
+                    payload,
+                    MessageLifetime::Retained,
+                ));
             }
             if unacknowledged.is_empty() {
                 return Ok(());
@@ -129,7 +169,10 @@ impl RetainedPublisher {
     /// # Errors
     /// Fails if the broker does not accept the status, or the connection has ended.
     pub async fn idle_for(&mut self, time: Duration) -> Result<(), DriverError> {
-        if self.online_at.is_some_and(|at| at.elapsed() >= ONLINE_INTERVAL) {
+        if self
+            .online_at
+            .is_some_and(|at| at.elapsed() >= ONLINE_INTERVAL)
+        {
             self.publish_online().await?;
         }
         let keep_alive = async {
@@ -137,7 +180,9 @@ impl RetainedPublisher {
                 self.session.next().await?;
             }
         };
-        tokio::time::timeout(time, keep_alive).await.unwrap_or(Ok(()))
+        tokio::time::timeout(time, keep_alive)
+            .await
+            .unwrap_or(Ok(()))
     }
 }
 
@@ -149,7 +194,8 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
     use tokio::task::JoinHandle;
 
-    /// Simulates a broker that refuses the topic `denied`. Returns the topic and QoS of each message when the client disconnects.
+    /// Simulates a broker that refuses the topic `denied`. Returns the topic and QoS of each
+    /// message when the client disconnects.
     async fn serve(mut stream: DuplexStream) -> Vec<String> {
         let (mut incoming, mut received) = (BytesMut::new(), vec![]);
         while stream.read_buf(&mut incoming).await.unwrap() > 0 {
@@ -162,8 +208,17 @@ mod tests {
                 };
                 received.push(format!("{} {}", message.topic, message.qos as u8));
                 if message.qos == QoS::AtLeastOnce {
-                    let reason = if message.topic == "denied" { PubAckReason::NotAuthorized } else { PubAckReason::Success };
-                    PubAck { reason, ..PubAck::new(message.pkid) }.write(&mut responses).unwrap();
+                    let reason = if message.topic == "denied" {
+                        PubAckReason::NotAuthorized
+                    } else {
+                        PubAckReason::Success
+                    };
+                    PubAck {
+                        reason,
+                        ..PubAck::new(message.pkid)
+                    }
+                    .write(&mut responses)
+                    .unwrap();
                 }
             }
             // The client may disconnect before it has read the response to its last ping.
@@ -176,8 +231,13 @@ mod tests {
         let (client, broker) = tokio::io::duplex(4096);
         let mut session = BrokerSession::from_stream(Box::new(client), "broker".into(), None);
         session.receive_max = 2;
-        let publisher =
-            RetainedPublisher { session, broker: "broker".into(), status: "status".into(), accepted: BTreeSet::new(), online_at: None };
+        let publisher = RetainedPublisher {
+            session,
+            broker: "broker".into(),
+            status: "status".into(),
+            accepted: BTreeSet::new(),
+            online_at: None,
+        };
         (publisher, tokio::spawn(serve(broker)))
     }
 
@@ -185,12 +245,25 @@ mod tests {
     async fn first_message_on_each_topic_is_acknowledged_and_a_refusal_names_the_topic() {
         let (mut publisher, broker) = connect();
         let message = |topic: &str| (topic.to_owned(), "1".to_owned());
-        publisher.retain(&["a", "b", "c"].map(message)).await.unwrap();
+        publisher
+            .retain(&["a", "b", "c"].map(message))
+            .await
+            .unwrap();
         publisher.retain(&["a", "d"].map(message)).await.unwrap();
-        let error = publisher.retain(&[message("denied")]).await.unwrap_err().to_string();
-        assert!(error.contains("refused the message on denied: not authorized"), "{error}");
+        let error = publisher
+            .retain(&[message("denied")])
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("refused the message on denied: not authorized"),
+            "{error}"
+        );
         drop(publisher);
-        assert_eq!(broker.await.unwrap(), ["a 1", "b 1", "c 1", "d 1", "a 0", "denied 1"]);
+        assert_eq!(
+            broker.await.unwrap(),
+            ["a 1", "b 1", "c 1", "d 1", "a 0", "denied 1"]
+        );
     }
 
     #[tokio::test(start_paused = true)]

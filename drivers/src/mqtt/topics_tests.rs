@@ -1,16 +1,47 @@
-//! Tests how the topic router turns messages into tag updates, availability reports and state requests.
+//! Tests how the topic router turns messages into tag updates, availability reports and state
+//! requests.
 
 use super::*;
 use labkeeper_model::Value;
 use labkeeper_model::site::{MqttOnline, MqttOptions, MqttSource};
 
-/// A device with one tag, which is the first element of a JSON array on the topic `t`. It has the availability topics `own` and `bridge`.
+/// A device with one tag, which is the first element of a JSON array on the topic `t`. It has the
+/// availability topics `own` and `bridge`.
 fn device() -> DeviceSpec {
-    let source = MqttSource { topic: Some("t".into()), json: Some("/0".into()), ..MqttSource::default() }.into();
-    let tags = [(Name::new("a").unwrap(), TagSpec { source, ..TagSpec::default() })].into();
-    let online = ["own", "bridge"].map(|topic| MqttOnline { topic: topic.into(), is: "up".into() }).into();
-    let request = Some(MqttRequest { topic: "get".into(), payload: "state".into() });
-    DeviceSpec { tags, mqtt: MqttOptions { online, request, ..MqttOptions::default() }.into(), ..DeviceSpec::default() }
+    let source = MqttSource {
+        topic: Some("t".into()),
+        json: Some("/0".into()),
+        ..MqttSource::default()
+    }
+    .into();
+    let tags = [(
+        Name::new("a").unwrap(),
+        TagSpec {
+            source,
+            ..TagSpec::default()
+        },
+    )]
+    .into();
+    let online = ["own", "bridge"]
+        .map(|topic| MqttOnline {
+            topic: topic.into(),
+            is: "up".into(),
+        })
+        .into();
+    let request = Some(MqttRequest {
+        topic: "get".into(),
+        payload: "state".into(),
+    });
+    DeviceSpec {
+        tags,
+        mqtt: MqttOptions {
+            online,
+            request,
+            ..MqttOptions::default()
+        }
+        .into(),
+        ..DeviceSpec::default()
+    }
 }
 
 fn router(device: DeviceSpec) -> TopicRouter {
@@ -28,10 +59,15 @@ fn receive(topics: &mut TopicRouter, topic: &str, payload: &str, seconds: i64) -
 }
 
 fn update(reading: Reading) -> Vec<Pushed> {
-    vec![Pushed::Reading { device: 0, tag: 0, reading }]
+    vec![Pushed::Reading {
+        device: 0,
+        tag: 0,
+        reading,
+    }]
 }
 
-/// Returns the updates after a configuration change, when the broker has sent its retained message with the value 1 again.
+/// Returns the updates after a configuration change, when the broker has sent its retained message
+/// with the value 1 again.
 fn after_change(previous: &TopicRouter, device: DeviceSpec) -> Vec<Pushed> {
     let mut topics = router(device);
     topics.inherit(previous);
@@ -39,17 +75,41 @@ fn after_change(previous: &TopicRouter, device: DeviceSpec) -> Vec<Pushed> {
     topics.take().unwrap()
 }
 
-fn values_from(max_age: Option<Duration>, payloads: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<Option<Value>> {
-    let mut topics = router(DeviceSpec { max_age, ..device() });
-    payloads.into_iter().for_each(|payload| topics.handle_message(&Message::new("t", payload.as_ref(), false), Timestamp(0)));
-    let value = |update| if let Pushed::Reading { reading: Reading::Value(value), .. } = update { Some(value) } else { None };
+fn values_from(
+    max_age: Option<Duration>,
+    payloads: impl IntoIterator<Item = impl AsRef<[u8]>>,
+) -> Vec<Option<Value>> {
+    let mut topics = router(DeviceSpec {
+        max_age,
+        ..device()
+    });
+    payloads.into_iter().for_each(|payload| {
+        topics.handle_message(&Message::new("t", payload.as_ref(), false), Timestamp(0))
+    });
+    let value = |update| {
+        if let Pushed::Reading {
+            reading: Reading::Value(value),
+            ..
+        } = update
+        {
+            Some(value)
+        } else {
+            None
+        }
+    };
     topics.take().unwrap().into_iter().map(value).collect()
 }
 
 #[test]
 fn message_may_omit_a_value_only_if_max_age_is_set() {
-    assert_eq!(values_from(Some(Duration::from_secs(1)), ["[]", "[7]", "[]"]), [None, Some(Value::U64(7))]);
-    assert_eq!(values_from(None, ["[7]", "[]"]), [Some(Value::U64(7)), None]);
+    assert_eq!(
+        values_from(Some(Duration::from_secs(1)), ["[]", "[7]", "[]"]),
+        [None, Some(Value::U64(7))]
+    );
+    assert_eq!(
+        values_from(None, ["[7]", "[]"]),
+        [Some(Value::U64(7)), None]
+    );
 }
 
 #[test]
@@ -57,10 +117,23 @@ fn backlog_overflow_keeps_only_the_latest_update() {
     // The router has three listeners.
     let last = BACKLOG_MAX as u64 + 2 * 3;
     let mut topics = router(device());
-    (0..=last).for_each(|n| topics.handle_message(&Message::new("t", format!("[{n}]").as_bytes(), false), Timestamp(0)));
+    (0..=last).for_each(|n| {
+        topics.handle_message(
+            &Message::new("t", format!("[{n}]").as_bytes(), false),
+            Timestamp(0),
+        )
+    });
     assert!(
         topics.take().unwrap()
-            == [vec![Pushed::Dropped { device: 0, tag: 0, count: last }], update(Reading::Value(Value::U64(last)))].concat()
+            == [
+                vec![Pushed::Dropped {
+                    device: 0,
+                    tag: 0,
+                    count: last
+                }],
+                update(Reading::Value(Value::U64(last)))
+            ]
+            .concat()
     );
 }
 
@@ -70,25 +143,60 @@ fn partial_message_keeps_a_value_and_renews_it_unless_it_is_stale() {
     let mut spec = device();
     spec.mqtt.is_partial = true;
     let mut topics = router(spec.clone());
-    assert_eq!(["[]", "[7]", "[]"].map(|payload| receive(&mut topics, "t", payload, 0)), [vec![], seven.clone(), vec![]]);
+    assert_eq!(
+        ["[]", "[7]", "[]"].map(|payload| receive(&mut topics, "t", payload, 0)),
+        [vec![], seven.clone(), vec![]]
+    );
 
-    let mut topics = router(DeviceSpec { max_age: Some(Duration::from_secs(3)), ..spec });
+    let mut topics = router(DeviceSpec {
+        max_age: Some(Duration::from_secs(3)),
+        ..spec
+    });
     receive(&mut topics, "t", "[7]", 0);
-    assert_eq!([3, 6, 10].map(|seconds| receive(&mut topics, "t", "[]", seconds)), [seven.clone(), seven, vec![]]);
+    assert_eq!(
+        [3, 6, 10].map(|seconds| receive(&mut topics, "t", "[]", seconds)),
+        [seven.clone(), seven, vec![]]
+    );
 }
 
 #[test]
 fn partial_message_with_null_for_the_enclosing_object_makes_the_value_bad() {
     let mut spec = device();
     spec.mqtt.is_partial = true;
-    let source = MqttSource { topic: Some("t".into()), json: Some("/probe/celsius".into()), ..MqttSource::default() };
-    spec.tags.values_mut().for_each(|tag| tag.source = source.clone().into());
+    let source = MqttSource {
+        topic: Some("t".into()),
+        json: Some("/probe/celsius".into()),
+        ..MqttSource::default()
+    };
+    spec.tags
+        .values_mut()
+        .for_each(|tag| tag.source = source.clone().into());
     let mut topics = router(spec);
     for gone in [r#"{"probe":null}"#, r#"{"probe":nan}"#, "null"] {
-        assert_eq!(receive(&mut topics, "t", r#"{"probe":{"celsius":7}}"#, 0), update(Reading::Value(Value::U64(7))));
-        assert!(receive(&mut topics, "t", r#"{"probe":{"humidity":null},"other":null}"#, 0).is_empty());
+        assert_eq!(
+            receive(&mut topics, "t", r#"{"probe":{"celsius":7}}"#, 0),
+            update(Reading::Value(Value::U64(7)))
+        );
+        assert!(
+            receive(
+                &mut topics,
+                "t",
+                r#"{"probe":{"humidity":null},"other":null}"#,
+                0
+            )
+            .is_empty()
+        );
         let updates = receive(&mut topics, "t", gone, 0);
-        assert!(matches!(updates[..], [Pushed::Reading { reading: Reading::Bad(BadReason::Protocol, _), .. }]), "{gone}: {updates:?}");
+        assert!(
+            matches!(
+                updates[..],
+                [Pushed::Reading {
+                    reading: Reading::Bad(BadReason::Protocol, _),
+                    ..
+                }]
+            ),
+            "{gone}: {updates:?}"
+        );
     }
 }
 
@@ -105,7 +213,8 @@ fn device_is_offline_while_any_availability_topic_says_so() {
     ] {
         match (receive(&mut topics, topic, payload, 0).as_slice(), cause) {
             ([Pushed::Online { .. }], None) => {}
-            ([Pushed::Offline { error, .. }], Some(cause)) if error.to_string().starts_with(cause) => {}
+            ([Pushed::Offline { error, .. }], Some(cause))
+                if error.to_string().starts_with(cause) => {}
             other => panic!("after {topic} {payload}: {other:?}"),
         }
     }
@@ -114,12 +223,18 @@ fn device_is_offline_while_any_availability_topic_says_so() {
 #[test]
 fn state_is_requested_until_it_arrives_and_again_after_an_outage() {
     let mut topics = router(device());
-    assert_eq!([0, 0, 1, 2, 3].map(|seconds| topics.take_due_requests(at(seconds)).len()), [1, 0, 1, 1, 0]);
+    assert_eq!(
+        [0, 0, 1, 2, 3].map(|seconds| topics.take_due_requests(at(seconds)).len()),
+        [1, 0, 1, 1, 0]
+    );
     receive(&mut topics, "t", "[7]", 4);
     receive(&mut topics, "own", "down", 5);
     assert!(topics.take_due_requests(at(5)).is_empty());
     receive(&mut topics, "own", "up", 6);
-    assert_eq!(topics.take_due_requests(at(6)), [device().mqtt.request.clone().unwrap()]);
+    assert_eq!(
+        topics.take_due_requests(at(6)),
+        [device().mqtt.request.clone().unwrap()]
+    );
     receive(&mut topics, "t", "[7]", 6);
     assert!(topics.take_due_requests(at(9)).is_empty() && !topics.has_pending_requests());
 }
@@ -129,32 +244,65 @@ fn configuration_change_keeps_a_value_with_its_age_only_if_it_is_still_valid() {
     let mut topics = router(device());
     receive(&mut topics, "t", "[7]", 5);
     assert_eq!(
-        after_change(&topics, DeviceSpec { description: "new".into(), ..device() }),
+        after_change(
+            &topics,
+            DeviceSpec {
+                description: "new".into(),
+                ..device()
+            }
+        ),
         update(Reading::Timestamped(Value::U64(7), at(5)))
     );
 
     let mut scaled = device();
     scaled.tags.values_mut().for_each(|tag| tag.scale = 2.0);
-    assert_eq!(after_change(&topics, scaled), update(Reading::UnknownAge(Value::F64(2.0))));
+    assert_eq!(
+        after_change(&topics, scaled),
+        update(Reading::UnknownAge(Value::F64(2.0)))
+    );
 
     let stale = update(Reading::UnknownAge(Value::U64(7)));
-    topics.handle_write(&WriteRequest { device: 0, tag: 0, value: Value::U64(8), id: "1".into(), step: None });
-    assert_eq!(after_change(&topics, device()), stale, "a different value was commanded");
+    topics.handle_write(&WriteRequest {
+        device: 0,
+        tag: 0,
+        value: Value::U64(8),
+        id: "1".into(),
+        step: None,
+    });
+    assert_eq!(
+        after_change(&topics, device()),
+        stale,
+        "a different value was commanded"
+    );
 
     receive(&mut topics, "t", "[7]", 6);
     receive(&mut topics, "bridge", "down", 7);
-    assert!(matches!(after_change(&topics, device())[0], Pushed::Offline { .. }));
+    assert!(matches!(
+        after_change(&topics, device())[0],
+        Pushed::Offline { .. }
+    ));
     receive(&mut topics, "bridge", "up", 8);
-    assert_eq!(after_change(&topics, device()), stale, "the device was offline");
-    assert_eq!(router(DeviceSpec::default()).inherit(&topics), ["bridge", "own", "t"]);
+    assert_eq!(
+        after_change(&topics, device()),
+        stale,
+        "the device was offline"
+    );
+    assert_eq!(
+        router(DeviceSpec::default()).inherit(&topics),
+        ["bridge", "own", "t"]
+    );
 }
 
 #[test]
 fn tag_without_a_message_names_its_topic_and_the_access_list() {
     let mut topics = router(device());
     topics.report_missing();
-    let message = "no message has been received on t yet; check the topic and the broker's access list";
-    assert_eq!(topics.take().unwrap(), update(Reading::Bad(BadReason::NotYetRead, message.into())));
+    let message =
+        "no message has been received on t yet; check the topic and the broker's access list";
+    assert_eq!(
+        topics.take().unwrap(),
+        update(Reading::Bad(BadReason::NotYetRead, message.into()))
+    );
 }
 
 #[test]
@@ -163,13 +311,21 @@ fn value_keeps_its_age_when_the_time_is_corrected() {
     topics.follow_clock(at(5), 0);
     receive(&mut topics, "t", "[7]", 5);
     topics.follow_clock(at(96), 1_000_000_000);
-    assert_eq!(after_change(&topics, device()), update(Reading::Timestamped(Value::U64(7), at(95))));
+    assert_eq!(
+        after_change(&topics, device()),
+        update(Reading::Timestamped(Value::U64(7), at(95)))
+    );
 }
 
 #[test]
 fn updates_of_a_dropped_connection_are_counted() {
     let mut topics = router(device());
-    (0..2).for_each(|n| topics.handle_message(&Message::new("t", format!("[{n}]").as_bytes(), false), Timestamp(0)));
+    (0..2).for_each(|n| {
+        topics.handle_message(
+            &Message::new("t", format!("[{n}]").as_bytes(), false),
+            Timestamp(0),
+        )
+    });
     let undelivered = topics.undelivered.clone();
     drop(topics);
     assert_eq!(undelivered.take().get(&(0, 0)), Some(&2));

@@ -1,4 +1,5 @@
-//! One session with an OPC UA server. After any error it must be dropped, which resets the connection and discards queued requests.
+//! One session with an OPC UA server. After any error it must be dropped, which resets the
+//! connection and discards queued requests.
 
 use super::certificate::{IdentityFiles, fingerprint};
 use super::node_id::Namespaces;
@@ -14,18 +15,22 @@ use futures::future::BoxFuture;
 use labkeeper_model::Value;
 use opcua::client::{Client, ClientBuilder, IdentityToken, Session};
 use opcua::types::{
-    AttributeId, BrowseDescription, BrowseDirection, BrowseResultMask, DataValue, EndpointDescription, Error, MessageSecurityMode, NodeId,
-    ReadValueId, ReferenceDescription, ReferenceTypeId, StatusCode, TimestampsToReturn, VariableId, Variant,
+    AttributeId, BrowseDescription, BrowseDirection, BrowseResultMask, DataValue,
+    EndpointDescription, Error, MessageSecurityMode, NodeId, ReadValueId, ReferenceDescription,
+    ReferenceTypeId, StatusCode, TimestampsToReturn, VariableId, Variant,
 };
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The time for each step of connecting: finding the endpoints, and creating the session. A small PLC needs seconds for its RSA operations.
+/// The time for each step of connecting: finding the endpoints, and creating the session. A small
+/// PLC needs seconds for its RSA operations.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a server keeps the session of a dead owner. PLCs allow only a few sessions, and would otherwise refuse its successors.
+/// How long a server keeps the session of a dead owner. PLCs allow only a few sessions, and would
+/// otherwise refuse its successors.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
-/// The lifetime that is requested for the keys of a secure channel. It is the usual one, and the longest that many PLCs grant.
+/// The lifetime that is requested for the keys of a secure channel. It is the usual one, and the
+/// longest that many PLCs grant.
 const CHANNEL_LIFETIME_MS: u32 = 3_600_000;
 /// The library's default timeout of a request.
 const LIBRARY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,7 +38,8 @@ const LIBRARY_TIMEOUT: Duration = Duration::from_secs(60);
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// The most nodes of one request, if the server states no limit of its own.
 const NODES_PER_REQUEST_MAX: usize = 1_000;
-/// The most references of one node. A server that never stops continuing would otherwise exhaust the memory.
+/// The most references of one node. A server that never stops continuing would otherwise exhaust
+/// the memory.
 const REFERENCES_MAX: usize = 100_000;
 /// The failures of a whole read that one of its values can cause.
 const VALUE_FAILURES: [StatusCode; 5] = [
@@ -44,7 +50,11 @@ const VALUE_FAILURES: [StatusCode; 5] = [
     StatusCode::BadInternalError,
 ];
 /// The security policies that are accepted, best first. The older ones use SHA-1.
-const POLICIES: [&str; 3] = ["#Aes256_Sha256_RsaPss", "#Aes128_Sha256_RsaOaep", "#Basic256Sha256"];
+const POLICIES: [&str; 3] = [
+    "#Aes256_Sha256_RsaPss",
+    "#Aes128_Sha256_RsaOaep",
+    "#Basic256Sha256",
+];
 
 pub(super) struct Connection {
     pub session: Arc<Session>,
@@ -60,32 +70,71 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Connects. If `login` has neither a fingerprint nor `is_unencrypted`, as for a probe, the most secure endpoint is trusted.
-    pub(super) async fn open(link: &Link, login: Login, wait: Duration) -> Result<Self, DriverError> {
+    /// Connects. If `login` has neither a fingerprint nor `is_unencrypted`, as for a probe, the
+    /// most secure endpoint is trusted.
+    pub(super) async fn open(
+        link: &Link,
+        login: Login,
+        wait: Duration,
+    ) -> Result<Self, DriverError> {
         Self::open_for_call(link, login, wait, Duration::ZERO).await
     }
 
-    /// Like [`Self::open`]. The session outlasts a call of this length, even if the server handles no keep-alive during it.
-    pub(super) async fn open_for_call(link: &Link, login: Login, wait: Duration, call: Duration) -> Result<Self, DriverError> {
+    /// Like [`Self::open`]. The session outlasts a call of this length, even if the server handles
+    /// no keep-alive during it.
+    pub(super) async fn open_for_call(
+        link: &Link,
+        login: Login,
+        wait: Duration,
+        call: Duration,
+    ) -> Result<Self, DriverError> {
         let patience = wait.max(HANDSHAKE_TIMEOUT);
         let bundle = login.certificate.clone();
-        let created = tokio::task::spawn_blocking(move || create_client(bundle.as_deref(), call)).await;
-        let (client, _files) = created.map_err(|error| DriverError::permanent(error.to_string()))??;
+        let created =
+            tokio::task::spawn_blocking(move || create_client(bundle.as_deref(), call)).await;
+        let (client, _files) =
+            created.map_err(|error| DriverError::permanent(error.to_string()))??;
         let url = format!("opc.tcp://{}/", link.address);
-        let endpoints = timeout(patience, client.get_server_endpoints_from_url(OpenStream::new(link.open().await?, url.clone()))).await;
-        let endpoints = endpoints.map_err(|_| no_response(patience))?.map_err(|error| failure(error.status()))?;
+        let endpoints = timeout(
+            patience,
+            client.get_server_endpoints_from_url(OpenStream::new(link.open().await?, url.clone())),
+        )
+        .await;
+        let endpoints = endpoints
+            .map_err(|_| no_response(patience))?
+            .map_err(|error| failure(error.status()))?;
         let mut endpoint = choose_endpoint(endpoints, &login)?;
-        let fingerprint = (endpoint.security_mode != MessageSecurityMode::None).then(|| fingerprint(endpoint.server_certificate.as_ref()));
-        // The path may select a server. The host is often one that only the server itself can resolve.
-        endpoint.endpoint_url = format!("{url}{}", endpoint.endpoint_url.as_ref().splitn(4, '/').nth(3).unwrap_or_default()).into();
+        let fingerprint = (endpoint.security_mode != MessageSecurityMode::None)
+            .then(|| fingerprint(endpoint.server_certificate.as_ref()));
+        // The path may select a server. The host is often one that only the server itself can
+        // resolve.
+        endpoint.endpoint_url = format!(
+            "{url}{}",
+            endpoint
+                .endpoint_url
+                .as_ref()
+                .splitn(4, '/')
+                .nth(3)
+                .unwrap_or_default()
+        )
+        .into();
         let stream = OpenStream::new(link.open().await?, endpoint.endpoint_url.to_string());
         let identity = login
             .options
             .user
             .clone()
-            .map_or(IdentityToken::Anonymous, |user| IdentityToken::UserName(user, login.password.clone().into()));
-        let builder = client.session_builder().with_connector(stream.clone()).connect_to_endpoint_directly(endpoint);
-        let built = builder.and_then(|builder| builder.user_identity_token(identity).build(Arc::clone(client.certificate_store())));
+            .map_or(IdentityToken::Anonymous, |user| {
+                IdentityToken::UserName(user, login.password.clone().into())
+            });
+        let builder = client
+            .session_builder()
+            .with_connector(stream.clone())
+            .connect_to_endpoint_directly(endpoint);
+        let built = builder.and_then(|builder| {
+            builder
+                .user_identity_token(identity)
+                .build(Arc::clone(client.certificate_store()))
+        });
         let (session, events) = built.map_err(|error| failure(error.status()))?;
         session.disable_reconnects();
         let mut events: BoxFuture<'static, StatusCode> = Box::pin(events.run().fuse());
@@ -95,7 +144,15 @@ impl Connection {
             connected = timeout(patience, session.wait_for_connection()) => connected.map_err(|_| no_response(patience))?,
         };
         let namespaces = Namespaces::default();
-        let mut connection = Self { session, events, stream, fingerprint, namespaces, nodes_per_request: 1, wait: patience };
+        let mut connection = Self {
+            session,
+            events,
+            stream,
+            fingerprint,
+            namespaces,
+            nodes_per_request: 1,
+            wait: patience,
+        };
         connection.read_limits().await?;
         connection.read_namespaces().await?;
         Ok(Self { wait, ..connection })
@@ -107,17 +164,38 @@ impl Connection {
             VariableId::Server_ServerCapabilities_OperationLimits_MaxNodesPerBrowse,
             VariableId::Server_ServerCapabilities_OperationLimits_MaxMonitoredItemsPerCall,
         ];
-        let limits = self.read(&limits.map(|limit| attribute(limit.into(), AttributeId::Value))).await?;
-        let stated = limits.iter().filter_map(|limit| Some(scalar(limit.value.as_ref()?)?.as_f64()? as usize)).filter(|limit| *limit > 0);
+        let limits = self
+            .read(&limits.map(|limit| attribute(limit.into(), AttributeId::Value)))
+            .await?;
+        let stated = limits
+            .iter()
+            .filter_map(|limit| Some(scalar(limit.value.as_ref()?)?.as_f64()? as usize))
+            .filter(|limit| *limit > 0);
         self.nodes_per_request = stated.fold(NODES_PER_REQUEST_MAX, usize::min);
         Ok(())
     }
 
     pub(super) async fn read_namespaces(&mut self) -> Result<(), DriverError> {
-        let value =
-            self.read(&[attribute(VariableId::Server_NamespaceArray.into(), AttributeId::Value)]).await?.pop().and_then(|read| read.value);
-        let text = |uri| if let Some(Value::Text(uri)) = scalar(uri) { uri } else { String::new() };
-        self.namespaces = Namespaces(if let Some(Variant::Array(uris)) = &value { uris.values.iter().map(text).collect() } else { vec![] });
+        let value = self
+            .read(&[attribute(
+                VariableId::Server_NamespaceArray.into(),
+                AttributeId::Value,
+            )])
+            .await?
+            .pop()
+            .and_then(|read| read.value);
+        let text = |uri| {
+            if let Some(Value::Text(uri)) = scalar(uri) {
+                uri
+            } else {
+                String::new()
+            }
+        };
+        self.namespaces = Namespaces(if let Some(Variant::Array(uris)) = &value {
+            uris.values.iter().map(text).collect()
+        } else {
+            vec![]
+        });
         Ok(())
     }
 
@@ -131,7 +209,11 @@ impl Connection {
         &mut self,
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<Result<T, StatusCode>, DriverError> {
-        let wait = if self.stream.needs_renewal() { self.wait + self.wait.max(HANDSHAKE_TIMEOUT) } else { self.wait };
+        let wait = if self.stream.needs_renewal() {
+            self.wait + self.wait.max(HANDSHAKE_TIMEOUT)
+        } else {
+            self.wait
+        };
         tokio::select! {
             biased;
             response = timeout(wait, request) => Ok(response.map_err(|_| no_response(wait))?.map_err(|error| error.status())),
@@ -139,29 +221,48 @@ impl Connection {
         }
     }
 
-    /// Performs a request that changes the device. No byte leaves without the permit until the response has arrived.
+    /// Performs a request that changes the device. No byte leaves without the permit until the
+    /// response has arrived.
     pub(super) async fn guarded<T>(
         &mut self,
         request: impl Future<Output = Result<T, Error>>,
         permit: &Arc<SendPermit>,
     ) -> Result<T, WriteError> {
         *self.stream.permit.lock() = Some(Arc::clone(permit));
-        // The library reports its own failures like a server's refusals, so no such error proves that the write had no effect.
-        let response = self.request(request).await.and_then(|response| response.map_err(failure));
+        // The library reports its own failures like a server's refusals, so no such error proves
+        // that the write had no effect.
+        let response = self
+            .request(request)
+            .await
+            .and_then(|response| response.map_err(failure));
         let response = response.map_err(|error| WriteError::interrupted(error, permit))?;
         *self.stream.permit.lock() = None;
         Ok(response)
     }
 
-    /// Reads attributes, in as many requests as the server needs. An attribute that makes its whole request fail gets that status.
-    pub(super) async fn read(&mut self, attributes: &[ReadValueId]) -> Result<Vec<DataValue>, DriverError> {
-        let (session, mut values) = (Arc::clone(&self.session), Vec::with_capacity(attributes.len()));
+    /// Reads attributes, in as many requests as the server needs. An attribute that makes its whole
+    /// request fail gets that status.
+    pub(super) async fn read(
+        &mut self,
+        attributes: &[ReadValueId],
+    ) -> Result<Vec<DataValue>, DriverError> {
+        let (session, mut values) = (
+            Arc::clone(&self.session),
+            Vec::with_capacity(attributes.len()),
+        );
         let mut batches: Vec<_> = attributes.chunks(self.nodes_per_request).rev().collect();
         while let Some(batch) = batches.pop() {
             let (first, second) = batch.split_at(batch.len() / 2);
-            match self.request(session.read(batch, TimestampsToReturn::Source, 0.0)).await? {
+            match self
+                .request(session.read(batch, TimestampsToReturn::Source, 0.0))
+                .await?
+            {
                 Ok(read) if read.len() == batch.len() => values.extend(read),
-                Ok(_) => return Err(DriverError::protocol("the server returned a wrong number of values")),
+                Ok(_) => {
+                    return Err(DriverError::protocol(
+                        "the server returned a wrong number of values",
+                    ));
+                }
                 // Some servers have a limit that they do not state.
                 Err(StatusCode::BadTooManyOperations) if batch.len() > 1 => {
                     self.nodes_per_request = self.nodes_per_request.min(second.len());
@@ -169,7 +270,10 @@ impl Connection {
                 }
                 Err(status) if !VALUE_FAILURES.contains(&status) => return Err(failure(status)),
                 Err(_) if batch.len() > 1 => batches.extend([second, first]),
-                Err(status) => values.push(DataValue { status: Some(status), ..DataValue::null() }),
+                Err(status) => values.push(DataValue {
+                    status: Some(status),
+                    ..DataValue::null()
+                }),
             }
         }
         Ok(values)
@@ -183,14 +287,27 @@ impl Connection {
     }
 
     /// Returns the children and properties of a node, or the server's refusal.
-    pub(super) async fn children(&mut self, node: &NodeId) -> Result<Result<Vec<ReferenceDescription>, StatusCode>, DriverError> {
-        self.references(node, BrowseDirection::Forward, ReferenceTypeId::HierarchicalReferences).await
+    pub(super) async fn children(
+        &mut self,
+        node: &NodeId,
+    ) -> Result<Result<Vec<ReferenceDescription>, StatusCode>, DriverError> {
+        self.references(
+            node,
+            BrowseDirection::Forward,
+            ReferenceTypeId::HierarchicalReferences,
+        )
+        .await
     }
 
     /// Returns the type from which a data type is derived.
     pub(super) async fn supertype(&mut self, node: &NodeId) -> Result<Option<NodeId>, DriverError> {
-        let found = self.references(node, BrowseDirection::Inverse, ReferenceTypeId::HasSubtype).await?;
-        Ok(found.unwrap_or_default().pop().map(|parent| parent.node_id.node_id))
+        let found = self
+            .references(node, BrowseDirection::Inverse, ReferenceTypeId::HasSubtype)
+            .await?;
+        Ok(found
+            .unwrap_or_default()
+            .pop()
+            .map(|parent| parent.node_id.node_id))
     }
 
     async fn references(
@@ -208,16 +325,27 @@ impl Connection {
             result_mask: BrowseResultMask::All as u32,
         };
         let (session, mut children) = (Arc::clone(&self.session), vec![]);
-        let mut results = self.request(session.browse(&[description], 0, None)).await?.map_err(failure)?;
+        let mut results = self
+            .request(session.browse(&[description], 0, None))
+            .await?
+            .map_err(failure)?;
         while let Some(result) = results.pop() {
             if result.status_code.is_bad() {
                 return Ok(Err(result.status_code));
             }
             let page = result.references.unwrap_or_default();
-            let has_more = !page.is_empty() && !result.continuation_point.is_null_or_empty() && children.len() < REFERENCES_MAX;
-            children.extend(page.into_iter().filter(|child| child.node_id.server_index == 0));
+            let has_more = !page.is_empty()
+                && !result.continuation_point.is_null_or_empty()
+                && children.len() < REFERENCES_MAX;
+            children.extend(
+                page.into_iter()
+                    .filter(|child| child.node_id.server_index == 0),
+            );
             if has_more {
-                results = self.request(session.browse_next(false, &[result.continuation_point])).await?.map_err(failure)?;
+                results = self
+                    .request(session.browse_next(false, &[result.continuation_point]))
+                    .await?
+                    .map_err(failure)?;
             }
         }
         Ok(Ok(children))
@@ -225,12 +353,20 @@ impl Connection {
 }
 
 pub(super) fn attribute(node_id: NodeId, attribute: AttributeId) -> ReadValueId {
-    ReadValueId { node_id, attribute_id: attribute as u32, ..ReadValueId::default() }
+    ReadValueId {
+        node_id,
+        attribute_id: attribute as u32,
+        ..ReadValueId::default()
+    }
 }
 
-/// Creates the library's client. It trusts any certificate, because [`choose_endpoint`] has compared the fingerprint, and the library
-/// refuses a session whose certificate is not the endpoint's. Its own checks would refuse one that lacks the address in use.
-fn create_client(bundle: Option<&str>, call: Duration) -> Result<(Client, IdentityFiles), DriverError> {
+/// Creates the library's client. It trusts any certificate, because [`choose_endpoint`] has
+/// compared the fingerprint, and the library refuses a session whose certificate is not the
+/// endpoint's. Its own checks would refuse one that lacks the address in use.
+fn create_client(
+    bundle: Option<&str>,
+    call: Duration,
+) -> Result<(Client, IdentityFiles), DriverError> {
     let files = IdentityFiles::create(bundle)?;
     let builder = ClientBuilder::new()
         .application_name("Labkeeper")
@@ -248,21 +384,37 @@ fn create_client(bundle: Option<&str>, call: Duration) -> Result<(Client, Identi
         .keep_alive_interval(KEEP_ALIVE)
         // The clocks of PLCs are often wrong by hours.
         .ignore_clock_skew(true)
-        // The largest array of doubles, with room for its envelope, in the smallest chunks that the protocol allows.
+        // The largest array of doubles, with room for its envelope, in the smallest chunks that the
+        // protocol allows.
         .max_array_length(ARRAY_BYTES_MAX / 8)
         .max_string_length(ARRAY_BYTES_MAX)
         .max_byte_string_length(ARRAY_BYTES_MAX)
         .max_message_size(ARRAY_BYTES_MAX + (1 << 20))
         .max_chunk_count(ARRAY_BYTES_MAX / 8_000);
-    Ok((builder.client().map_err(|problems| DriverError::permanent(problems.join(", ")))?, files))
+    Ok((
+        builder
+            .client()
+            .map_err(|problems| DriverError::permanent(problems.join(", ")))?,
+        files,
+    ))
 }
 
-fn choose_endpoint(endpoints: Vec<EndpointDescription>, login: &Login) -> Result<EndpointDescription, DriverError> {
-    let endpoints = || endpoints.iter().filter(|endpoint| endpoint.endpoint_url.as_ref().starts_with("opc.tcp:"));
+fn choose_endpoint(
+    endpoints: Vec<EndpointDescription>,
+    login: &Login,
+) -> Result<EndpointDescription, DriverError> {
+    let endpoints = || {
+        endpoints
+            .iter()
+            .filter(|endpoint| endpoint.endpoint_url.as_ref().starts_with("opc.tcp:"))
+    };
     let plain = endpoints().find(|endpoint| endpoint.security_mode == MessageSecurityMode::None);
-    let encrypted =
-        POLICIES.iter().flat_map(|policy| endpoints().filter(move |endpoint| endpoint.security_policy_uri.as_ref().ends_with(policy)));
-    let encrypted: Vec<_> = encrypted.filter(|endpoint| endpoint.security_mode == MessageSecurityMode::SignAndEncrypt).collect();
+    let encrypted = POLICIES.iter().flat_map(|policy| {
+        endpoints().filter(move |endpoint| endpoint.security_policy_uri.as_ref().ends_with(policy))
+    });
+    let encrypted: Vec<_> = encrypted
+        .filter(|endpoint| endpoint.security_mode == MessageSecurityMode::SignAndEncrypt)
+        .collect();
     let of = |endpoint: &EndpointDescription| fingerprint(endpoint.server_certificate.as_ref());
     let too_weak = "the server offers no endpoint that signs and encrypts with Basic256Sha256 or newer; enable one at the server";
     let chosen = match (&login.options.fingerprint, encrypted.first()) {
@@ -278,27 +430,44 @@ fn choose_endpoint(endpoints: Vec<EndpointDescription>, login: &Login) -> Result
 
 /// Explains why no session was created.
 fn refusal(status: StatusCode, fingerprint: Option<&str>) -> DriverError {
-    let server =
-        fingerprint.map_or_else(|| "the server".to_owned(), |fingerprint| format!("the server with the fingerprint {fingerprint}"));
+    let server = fingerprint.map_or_else(
+        || "the server".to_owned(),
+        |fingerprint| format!("the server with the fingerprint {fingerprint}"),
+    );
     let name = status.sub_code().to_string();
     let refused = |remedy: &str| format!("{server} refused the session with {name}; {remedy}");
     match status {
-        StatusCode::BadTooManySessions => DriverError::unreachable(refused("the sessions of previous owners end within 10 s")),
-        StatusCode::BadUserAccessDenied | StatusCode::BadIdentityTokenInvalid | StatusCode::BadIdentityTokenRejected => {
+        StatusCode::BadTooManySessions => {
+            DriverError::unreachable(refused("the sessions of previous owners end within 10 s"))
+        }
+        StatusCode::BadUserAccessDenied
+        | StatusCode::BadIdentityTokenInvalid
+        | StatusCode::BadIdentityTokenRejected => {
             DriverError::permanent(refused("check the user and the password"))
         }
         _ if fingerprint.is_none() => failure(status),
         _ if name.starts_with("BadCertificate") || name.starts_with("BadSecurity") => {
-            DriverError::permanent(refused("make the server trust the client certificate, and check the server's clock"))
+            DriverError::permanent(refused(
+                "make the server trust the client certificate, and check the server's clock",
+            ))
         }
-        _ => DriverError::unreachable(refused("check that the server runs, and that it trusts the client certificate")),
+        _ => DriverError::unreachable(refused(
+            "check that the server runs, and that it trusts the client certificate",
+        )),
     }
 }
 
 fn failure(status: StatusCode) -> DriverError {
     match status {
-        StatusCode::BadTimeout => DriverError::timeout("the server did not respond in time; check the server and timeout"),
-        _ if status.is_good() => DriverError::unreachable("the connection was closed; check the server and address"),
-        _ => DriverError::unreachable(format!("the connection failed with {}; check the server and address", status.sub_code())),
+        StatusCode::BadTimeout => {
+            DriverError::timeout("the server did not respond in time; check the server and timeout")
+        }
+        _ if status.is_good() => {
+            DriverError::unreachable("the connection was closed; check the server and address")
+        }
+        _ => DriverError::unreachable(format!(
+            "the connection failed with {}; check the server and address",
+            status.sub_code()
+        )),
     }
 }

@@ -18,10 +18,17 @@ impl Descriptor for OpcUa {
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
-        Capabilities { has_login: true, has_action_results: true, ..Capabilities::of_instrument(device) }
+        Capabilities {
+            has_login: true,
+            has_action_results: true,
+            ..Capabilities::of_instrument(device)
+        }
     }
 
-    fn browse<'a>(&self, request: &'a BrowseRequest) -> BoxFuture<'a, Result<Catalog, DriverError>> {
+    fn browse<'a>(
+        &self,
+        request: &'a BrowseRequest,
+    ) -> BoxFuture<'a, Result<Catalog, DriverError>> {
         Box::pin(super::browse(request))
     }
 }

@@ -1,4 +1,5 @@
-//! Calls a method. One with its own timeout gets its own session, because many servers answer nothing else on a session during a call.
+//! Calls a method. One with its own timeout gets its own session, because many servers answer
+//! nothing else on a session during a call.
 
 use super::connection::{Connection, HANDSHAKE_TIMEOUT};
 use super::outputs;
@@ -20,16 +21,34 @@ pub(super) struct MethodCall {
 }
 
 impl MethodCall {
-    /// Returns the result as JSON. The inner error is the server's answer, after which the session is still usable.
-    pub(super) async fn run(self, connection: &mut Connection, permit: &Arc<SendPermit>) -> Result<Result<String, WriteError>, WriteError> {
+    /// Returns the result as JSON. The inner error is the server's answer, after which the session
+    /// is still usable.
+    pub(super) async fn run(
+        self,
+        connection: &mut Connection,
+        permit: &Arc<SendPermit>,
+    ) -> Result<Result<String, WriteError>, WriteError> {
         let session = Arc::clone(&connection.session);
-        let result = connection.guarded(session.call_one(self.request), permit).await?;
-        let (status, values) = (result.status_code, result.output_arguments.unwrap_or_default());
-        if let Some(failure) = outputs::failure(&self.output_names, &values).filter(|_| !status.is_bad()) {
+        let result = connection
+            .guarded(session.call_one(self.request), permit)
+            .await?;
+        let (status, values) = (
+            result.status_code,
+            result.output_arguments.unwrap_or_default(),
+        );
+        if let Some(failure) =
+            outputs::failure(&self.output_names, &values).filter(|_| !status.is_bad())
+        {
             let message = format!("{} returned {failure}", self.name);
-            return Ok(Err(WriteError::Refused(DriverError::Refused { narrower_may_work: false, message })));
+            return Ok(Err(WriteError::Refused(DriverError::Refused {
+                narrower_may_work: false,
+                message,
+            })));
         }
-        Ok(check_status(&self.name, status).map(|()| outputs::to_json(&self.output_names, &values)))
+        Ok(
+            check_status(&self.name, status)
+                .map(|()| outputs::to_json(&self.output_names, &values)),
+        )
     }
 
     /// Sends the call on a session of its own, and returns as soon as it is sent.
@@ -57,7 +76,8 @@ impl MethodCall {
             () = stream.call_sent.notified() => {}
             () = sleep(HANDSHAKE_TIMEOUT) => return Err(WriteError::interrupted(no_response(HANDSHAKE_TIMEOUT), permit)),
         }
-        // Only keep-alives and the end of the session follow. They change nothing, and outlast the permit.
+        // Only keep-alives and the end of the session follow. They change nothing, and outlast the
+        // permit.
         *stream.permit.lock() = None;
         Ok(Delivery::Running(RunningCall(call.shared())))
     }

@@ -1,17 +1,22 @@
-//! Stands in for the OPC UA driver in a build without the feature `opcua`. Everything fails with the remedy.
+//! Stands in for the OPC UA driver in a build without the feature `opcua`. Everything fails with
+//! the remedy.
 
 pub(crate) mod descriptor;
 
 use crate::ProtocolSettings;
 use crate::bus::BusSpec;
-use crate::driver::{Delivery, Driver, DriverError, ReadRequest, Reading, WriteError, WriteRequest};
+use crate::driver::{
+    Delivery, Driver, DriverError, ReadRequest, Reading, WriteError, WriteRequest,
+};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
 use crate::variable::{BrowseRequest, Catalog};
 use std::sync::Arc;
 
 fn missing() -> DriverError {
-    DriverError::permanent("this binary was built without OPC UA; install a package, or build with the feature opcua")
+    DriverError::permanent(
+        "this binary was built without OPC UA; install a package, or build with the feature opcua",
+    )
 }
 
 pub(crate) async fn browse(_: &BrowseRequest) -> Result<Catalog, DriverError> {
@@ -53,7 +58,11 @@ impl Driver for OpcUaDriver {
         Err(missing())
     }
 
-    async fn write(&mut self, _: &WriteRequest, _: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
+    async fn write(
+        &mut self,
+        _: &WriteRequest,
+        _: &Arc<SendPermit>,
+    ) -> Result<Delivery, WriteError> {
         Err(WriteError::NotSent(missing().into()))
     }
 

@@ -9,8 +9,8 @@
 //!                          └── value.rs, node_id.rs                variants <-> values, text <-> node ids      (pure)
 //! ```
 //!
-//! The library runs no task of its own: the bus polls its event loop, and a command polls that of its long method.
-//! It never reconnects, and so never repeats a request.
+//! The library runs no task of its own: the bus polls its event loop, and a command polls that of
+//! its long method. It never reconnects, and so never repeats a request.
 
 mod browse;
 mod certificate;

@@ -1,4 +1,5 @@
-//! Converts between node ids and their text. A namespace is named by its URI, because its index may change when the server restarts.
+//! Converts between node ids and their text. A namespace is named by its URI, because its index may
+//! change when the server restarts.
 
 use opcua::types::NodeId;
 
@@ -9,17 +10,33 @@ pub(super) struct Namespaces(pub Vec<String>);
 impl Namespaces {
     /// Parses `nsu=URI;s=NAME` or `ns=2;i=7`. An error is a message for users.
     pub(super) fn resolve(&self, text: &str) -> Result<NodeId, String> {
-        let invalid = |_| format!("{text} is not a node id; write it like nsu=urn:plc;s=Tank.Level");
-        let Some((uri, identifier)) = text.strip_prefix("nsu=").and_then(|rest| rest.split_once(';')) else {
+        let invalid =
+            |_| format!("{text} is not a node id; write it like nsu=urn:plc;s=Tank.Level");
+        let Some((uri, identifier)) = text
+            .strip_prefix("nsu=")
+            .and_then(|rest| rest.split_once(';'))
+        else {
             return text.parse().map_err(invalid);
         };
-        let index = self.0.iter().position(|known| escape(known) == uri).and_then(|index| u16::try_from(index).ok());
-        let index = index.ok_or_else(|| format!("the server has no namespace {uri}; check node"))?;
-        Ok(NodeId::new(index, identifier.parse::<NodeId>().map_err(invalid)?.identifier))
+        let index = self
+            .0
+            .iter()
+            .position(|known| escape(known) == uri)
+            .and_then(|index| u16::try_from(index).ok());
+        let index =
+            index.ok_or_else(|| format!("the server has no namespace {uri}; check node"))?;
+        Ok(NodeId::new(
+            index,
+            identifier.parse::<NodeId>().map_err(invalid)?.identifier,
+        ))
     }
 
     pub(super) fn text(&self, id: &NodeId) -> String {
-        match self.0.get(usize::from(id.namespace)).filter(|_| id.namespace != 0) {
+        match self
+            .0
+            .get(usize::from(id.namespace))
+            .filter(|_| id.namespace != 0)
+        {
             Some(uri) => format!("nsu={};{}", escape(uri), id.identifier),
             None => id.to_string(),
         }

@@ -1,4 +1,5 @@
-//! Decodes responses in place of the library, which ends the connection if one value cannot be decoded. Here only that request fails.
+//! Decodes responses in place of the library, which ends the connection if one value cannot be
+//! decoded. Here only that request fails.
 //!
 //! ```text
 //!   session ── request ──► here: keeps the callback ──► library's transport ──► socket
@@ -10,7 +11,9 @@
 
 use super::decode;
 use bytes::BytesMut;
-use opcua::client::transport::{OutgoingMessage, RequestRecv, RequestSend, SecureChannelState, Transport, TransportPollResult};
+use opcua::client::transport::{
+    OutgoingMessage, RequestRecv, RequestSend, SecureChannelState, Transport, TransportPollResult,
+};
 use opcua::core::comms::buffer::SendBuffer;
 use opcua::core::comms::message_chunk::{MessageChunk, MessageIsFinalType};
 use opcua::core::comms::tcp_codec::{Message, TcpCodec};
@@ -37,10 +40,16 @@ pub(super) struct CopyingReader {
 }
 
 impl AsyncRead for CopyingReader {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let start = buffer.filled().len();
         let polled = Pin::new(&mut self.half).poll_read(cx, buffer);
-        self.copy.lock().extend_from_slice(&buffer.filled()[start..]);
+        self.copy
+            .lock()
+            .extend_from_slice(&buffer.filled()[start..]);
         polled
     }
 }
@@ -55,7 +64,10 @@ struct Pending {
 impl Pending {
     fn fail(self, status: StatusCode) {
         // Ignore the error: the caller may have given up.
-        let _ = self.callback.send(Err(Error::new(status, "the request got no usable response")));
+        let _ = self.callback.send(Err(Error::new(
+            status,
+            "the request got no usable response",
+        )));
     }
 }
 
@@ -66,7 +78,8 @@ pub(super) struct TolerantTransport<T> {
     requests: RequestRecv,
     to_inner: RequestSend,
     copy: ReceivedCopy,
-    /// One entry for each request that the library has not taken yet. `None` if its response is not handled here.
+    /// One entry for each request that the library has not taken yet. `None` if its response is not
+    /// handled here.
     queued: VecDeque<Option<Pending>>,
     /// Produces the same request ids as the library's own buffer, which does not reveal them.
     ids: SendBuffer,
@@ -104,9 +117,18 @@ impl<T> TolerantTransport<T> {
 
     fn forward(&mut self, mut message: OutgoingMessage) {
         self.is_call_queued = matches!(message.request, RequestMessage::Call(_));
-        let callback = if matches!(message.request, RequestMessage::OpenSecureChannel(_)) { None } else { message.callback.take() };
-        self.queued.push_back(callback.map(|callback| Pending { callback, deadline: message.deadline, body: vec![] }));
-        // Ignore the error: there is room, so the connection has ended, which the next poll reports.
+        let callback = if matches!(message.request, RequestMessage::OpenSecureChannel(_)) {
+            None
+        } else {
+            message.callback.take()
+        };
+        self.queued.push_back(callback.map(|callback| Pending {
+            callback,
+            deadline: message.deadline,
+            body: vec![],
+        }));
+        // Ignore the error: there is room, so the connection has ended, which the next poll
+        // reports.
         let _ = self.to_inner.try_send(message);
     }
 
@@ -116,28 +138,42 @@ impl<T> TolerantTransport<T> {
             TransportPollResult::OutgoingMessage => {
                 self.is_call_taken = self.is_call_queued;
                 let id = self.ids.next_request_id();
-                self.sent.extend(self.queued.pop_front().flatten().map(|pending| (id, pending)));
+                self.sent.extend(
+                    self.queued
+                        .pop_front()
+                        .flatten()
+                        .map(|pending| (id, pending)),
+                );
             }
             TransportPollResult::RecoverableError(status) => {
                 self.ids.next_request_id();
-                self.queued.pop_front().flatten().into_iter().for_each(|pending| pending.fail(*status));
+                self.queued
+                    .pop_front()
+                    .flatten()
+                    .into_iter()
+                    .for_each(|pending| pending.fail(*status));
             }
             TransportPollResult::IncomingMessage => {
                 let chunk = self.next_chunk().ok_or(StatusCode::BadUnexpectedError)?;
                 self.handle_chunk(chunk).map_err(|error| error.status())?;
             }
             // A call is one small chunk, which the socket of an idle session accepts as a whole.
-            TransportPollResult::OutgoingMessageSent if self.is_call_taken => self.call_sent.notify_one(),
+            TransportPollResult::OutgoingMessageSent if self.is_call_taken => {
+                self.call_sent.notify_one()
+            }
             TransportPollResult::OutgoingMessageSent => {}
             TransportPollResult::Closed(status) => return Err(*status),
         }
         // The session's keep-alive causes a step every few seconds, so this needs no timer.
         let now = Instant::now();
-        self.sent.extract_if(.., |_, pending| pending.deadline <= now).for_each(|(_, pending)| pending.fail(StatusCode::BadTimeout));
+        self.sent
+            .extract_if(.., |_, pending| pending.deadline <= now)
+            .for_each(|(_, pending)| pending.fail(StatusCode::BadTimeout));
         Ok(())
     }
 
-    /// Returns the chunk that the library has just accepted. The acknowledgement of the connection comes before the first one.
+    /// Returns the chunk that the library has just accepted. The acknowledgement of the connection
+    /// comes before the first one.
     fn next_chunk(&self) -> Option<MessageChunk> {
         let mut codec = TcpCodec::new(self.channel.secure_channel().read().decoding_options());
         loop {
@@ -156,13 +192,28 @@ impl<T> TolerantTransport<T> {
         let chunk = channel.verify_and_remove_security(chunk.data)?;
         let info = chunk.chunk_info(&channel)?;
         let id = info.sequence_header.request_id;
-        let Some(mut pending) = self.sent.remove(&id) else { return Ok(()) };
-        pending.body.extend_from_slice(chunk.data.get(info.body_offset..info.body_offset + info.body_length).unwrap_or_default());
+        let Some(mut pending) = self.sent.remove(&id) else {
+            return Ok(());
+        };
+        pending.body.extend_from_slice(
+            chunk
+                .data
+                .get(info.body_offset..info.body_offset + info.body_length)
+                .unwrap_or_default(),
+        );
         match info.message_header.is_final {
-            MessageIsFinalType::FinalError => pending.fail(chunk.final_error_body(&info, &options)?.status),
-            _ if pending.body.len() > options.max_message_size => pending.fail(StatusCode::BadEncodingLimitsExceeded),
+            MessageIsFinalType::FinalError => {
+                pending.fail(chunk.final_error_body(&info, &options)?.status)
+            }
+            _ if pending.body.len() > options.max_message_size => {
+                pending.fail(StatusCode::BadEncodingLimitsExceeded)
+            }
             MessageIsFinalType::Intermediate => drop(self.sent.insert(id, pending)),
-            MessageIsFinalType::Final => drop(pending.callback.send(decode::response(pending.body, &channel.context().context()))),
+            MessageIsFinalType::Final => drop(
+                pending
+                    .callback
+                    .send(decode::response(pending.body, &channel.context().context())),
+            ),
         }
         Ok(())
     }
@@ -170,8 +221,15 @@ impl<T> TolerantTransport<T> {
     fn close(&mut self, status: StatusCode) -> TransportPollResult {
         self.requests.close();
         while self.requests.try_recv().is_ok() {}
-        let failure = if status.is_good() { StatusCode::BadConnectionClosed } else { status };
-        std::mem::take(&mut self.sent).into_values().chain(self.queued.drain(..).flatten()).for_each(|pending| pending.fail(failure));
+        let failure = if status.is_good() {
+            StatusCode::BadConnectionClosed
+        } else {
+            status
+        };
+        std::mem::take(&mut self.sent)
+            .into_values()
+            .chain(self.queued.drain(..).flatten())
+            .for_each(|pending| pending.fail(failure));
         TransportPollResult::Closed(status)
     }
 }

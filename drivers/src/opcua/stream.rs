@@ -1,13 +1,16 @@
-//! Gives the library a connection whose writer checks the send permit immediately before each system call.
+//! Gives the library a connection whose writer checks the send permit immediately before each
+//! system call.
 //!
-//! The library queues a request, and sends it whenever its event loop next runs, even if the caller has given up. The check must therefore
-//! sit below that queue. A refusal fails the write, which ends the connection and discards the request.
+//! The library queues a request, and sends it whenever its event loop next runs, even if the caller
+//! has given up. The check must therefore sit below that queue. A refusal fails the write, which
+//! ends the connection and discards the request.
 
 use super::responses::{CopyingReader, ReceivedCopy, TolerantTransport};
 use crate::send_permit::SendPermit;
 use opcua::client::ConnectionSource;
 use opcua::client::transport::{
-    Connector, RequestRecv, SecureChannelState, StreamConnection, StreamConnector, StreamTransport, TransportConfiguration,
+    Connector, RequestRecv, SecureChannelState, StreamConnection, StreamConnector, StreamTransport,
+    TransportConfiguration,
 };
 use opcua::core::comms::tcp_codec::TcpCodec;
 use opcua::types::{EndpointDescription, Error, StatusCode};
@@ -23,7 +26,8 @@ use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::codec::FramedRead;
 
-/// Holds the permit from the moment that a write is handed to the library until its response has arrived.
+/// Holds the permit from the moment that a write is handed to the library until its response has
+/// arrived.
 pub(super) type PermitSlot = Arc<Mutex<Option<Arc<SendPermit>>>>;
 
 pub(super) struct GuardedWriter {
@@ -32,7 +36,11 @@ pub(super) struct GuardedWriter {
 }
 
 impl AsyncWrite for GuardedWriter {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let (socket, permit): (&TcpStream, _) = (self.half.as_ref(), self.permit.lock().clone());
         loop {
             ready!(socket.poll_write_ready(cx))?;
@@ -41,7 +49,11 @@ impl AsyncWrite for GuardedWriter {
             }
             match socket.try_write(bytes) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                written => return Poll::Ready(written.inspect(|_| permit.iter().for_each(|permit| permit.mark_sent()))),
+                written => {
+                    return Poll::Ready(
+                        written.inspect(|_| permit.iter().for_each(|permit| permit.mark_sent())),
+                    );
+                }
             }
         }
     }
@@ -55,7 +67,8 @@ impl AsyncWrite for GuardedWriter {
     }
 }
 
-/// Hands one open connection to the library. The URL only names the endpoint, so a host name that a server advertises is never resolved.
+/// Hands one open connection to the library. The URL only names the endpoint, so a host name that a
+/// server advertises is never resolved.
 #[derive(Clone)]
 pub(super) struct OpenStream {
     stream: Arc<Mutex<Option<TcpStream>>>,
@@ -79,7 +92,12 @@ impl OpenStream {
 
     /// Returns whether the next request has to wait for a renewal of the secure channel.
     pub(super) fn needs_renewal(&self) -> bool {
-        self.channel.get().is_some_and(|channel| channel.secure_channel().read().should_renew_security_token())
+        self.channel.get().is_some_and(|channel| {
+            channel
+                .secure_channel()
+                .read()
+                .should_renew_security_token()
+        })
     }
 }
 
@@ -98,17 +116,37 @@ impl Connector for OpenStream {
             let halves = self.stream.lock().take().map(TcpStream::into_split);
             let connection = halves.map(|(reader, half)| {
                 StreamConnection::new(
-                    FramedRead::new(CopyingReader { half: reader, copy: Arc::clone(&copy) }, TcpCodec::new(options)),
-                    GuardedWriter { half, permit: Arc::clone(&self.permit) },
+                    FramedRead::new(
+                        CopyingReader {
+                            half: reader,
+                            copy: Arc::clone(&copy),
+                        },
+                        TcpCodec::new(options),
+                    ),
+                    GuardedWriter {
+                        half,
+                        permit: Arc::clone(&self.permit),
+                    },
                     url,
                 )
             });
-            ready(connection.ok_or_else(|| Error::new(StatusCode::BadConnectionClosed, "the connection has ended")))
+            ready(connection.ok_or_else(|| {
+                Error::new(StatusCode::BadConnectionClosed, "the connection has ended")
+            }))
         };
         // Requests are passed on one at a time.
         let (to_inner, forwarded) = mpsc::channel(1);
-        let inner = StreamConnector::new(take, self.url.clone()).connect(Arc::clone(&channel), forwarded, config).await?;
-        Ok(TolerantTransport::new(inner, channel, requests, to_inner, copy, Arc::clone(&self.call_sent)))
+        let inner = StreamConnector::new(take, self.url.clone())
+            .connect(Arc::clone(&channel), forwarded, config)
+            .await?;
+        Ok(TolerantTransport::new(
+            inner,
+            channel,
+            requests,
+            to_inner,
+            copy,
+            Arc::clone(&self.call_sent),
+        ))
     }
 
     fn default_endpoint(&self) -> EndpointDescription {
@@ -134,15 +172,31 @@ mod tests {
     #[tokio::test]
     async fn nothing_is_written_once_the_permit_refuses() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (_, half) = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap().into_split();
+        let (_, half) = TcpStream::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap()
+            .into_split();
         let answers = Mutex::new(vec![Err("the lease has ended".to_owned()), Ok(())]);
-        let permit = Arc::new(SendPermit::new(Box::new(move || answers.lock().pop().unwrap()), Arc::new(SystemClock)));
-        let mut writer = GuardedWriter { half, permit: Arc::new(Mutex::new(Some(Arc::clone(&permit)))) };
+        let permit = Arc::new(SendPermit::new(
+            Box::new(move || answers.lock().pop().unwrap()),
+            Arc::new(SystemClock),
+        ));
+        let mut writer = GuardedWriter {
+            half,
+            permit: Arc::new(Mutex::new(Some(Arc::clone(&permit)))),
+        };
         writer.write_all(b"first chunk").await.unwrap();
         assert!(permit.was_sent() && writer.write_all(b"second chunk").await.is_err());
         drop(writer);
         let mut received = String::new();
-        listener.accept().await.unwrap().0.read_to_string(&mut received).await.unwrap();
+        listener
+            .accept()
+            .await
+            .unwrap()
+            .0
+            .read_to_string(&mut received)
+            .await
+            .unwrap();
         assert_eq!(received, "first chunk");
     }
 }

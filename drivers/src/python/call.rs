@@ -1,7 +1,8 @@
-//! Waits for the response to one request to a driver process. Meanwhile, it relays the method's I/O with the instrument over the node's
-//! connection.
+//! Waits for the response to one request to a driver process. Meanwhile, it relays the method's I/O
+//! with the instrument over the node's connection.
 //!
-//! The node cannot tell which bytes change the instrument, so all of them are sent under a guard, including those of a getter.
+//! The node cannot tell which bytes change the instrument, so all of them are sent under a guard,
+//! including those of a getter.
 
 use super::permission::{Permissions, UNGUARDED};
 use super::port::{Port, PortLost};
@@ -15,12 +16,14 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// How long after its deadline a method may still return. By then, a library timeout that is set to the device's timeout has fired.
+/// How long after its deadline a method may still return. By then, a library timeout that is set to
+/// the device's timeout has fired.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
-/// The maximum number of bytes from the instrument in one frame. It is a twelfth of the buffer size of the socket to the driver process.
+/// The maximum number of bytes from the instrument in one frame. It is a twelfth of the buffer size
+/// of the socket to the driver process.
 const CHUNK_BYTES: usize = 16 * 1024;
-/// The maximum number of stale chunks that are discarded before a query, 1 MiB in total. An instrument that has sent more than that is
-/// assumed to send continuously.
+/// The maximum number of stale chunks that are discarded before a query, 1 MiB in total. An
+/// instrument that has sent more than that is assumed to send continuously.
 const STALE_CHUNKS_MAX: usize = 64;
 
 /// A request that has been sent to the process.
@@ -54,12 +57,16 @@ impl PendingCall<'_> {
             let outcome = match message {
                 None => continue,
                 Some(FromDriverKind::Ask(ask)) => {
-                    self.port.send(self.permissions.answer(ask, Some(self.permit)), 0);
+                    self.port
+                        .send(self.permissions.answer(ask, Some(self.permit)), 0);
                     continue;
                 }
                 Some(FromDriverKind::Send(_)) if self.permissions.refuses_sends => {
                     self.port.has_refused_send = true;
-                    Err(DriverError::Refused { narrower_may_work: false, message: UNGUARDED.to_owned() })
+                    Err(DriverError::Refused {
+                        narrower_may_work: false,
+                        message: UNGUARDED.to_owned(),
+                    })
                 }
                 Some(FromDriverKind::Send(send)) => self.send(send).await.map(|()| vec![]),
                 Some(FromDriverKind::Receive(wait_ms)) => tokio::select! {
@@ -72,30 +79,50 @@ impl PendingCall<'_> {
                 },
                 Some(response) => return Ok(response),
             };
-            self.port.send(outcome.map_or_else(|error| ToDriverKind::Failure((&error).into()), ToDriverKind::Received), 0);
+            self.port.send(
+                outcome.map_or_else(
+                    |error| ToDriverKind::Failure((&error).into()),
+                    ToDriverKind::Received,
+                ),
+                0,
+            );
         }
     }
 
     async fn send(&mut self, send: pb::from_driver::Send) -> Result<(), DriverError> {
         let stream = self.stream.as_ref().ok_or_else(closed_error)?;
         if send.afresh {
-            (0..STALE_CHUNKS_MAX).find(|_| !matches!(stream.try_read(&mut [0; CHUNK_BYTES]), Ok(1..)));
+            (0..STALE_CHUNKS_MAX)
+                .find(|_| !matches!(stream.try_read(&mut [0; CHUNK_BYTES]), Ok(1..)));
         }
-        let error = match timeout_at(self.deadline, socket::send(stream, &send.data, self.permit)).await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => DriverError::unreachable(error.to_string()),
-            Err(_) => DriverError::timeout("the instrument accepts no data"),
-        };
+        let error =
+            match timeout_at(self.deadline, socket::send(stream, &send.data, self.permit)).await {
+                Ok(Ok(())) => return Ok(()),
+                Ok(Err(error)) => DriverError::unreachable(error.to_string()),
+                Err(_) => DriverError::timeout("the instrument accepts no data"),
+            };
         *self.stream = None;
         Err(error)
     }
 
     async fn receive(&mut self, wait: Duration) -> Result<Vec<u8>, DriverError> {
-        let until = Instant::now().checked_add(wait).map_or(self.deadline, |until| until.min(self.deadline));
+        let until = Instant::now()
+            .checked_add(wait)
+            .map_or(self.deadline, |until| until.min(self.deadline));
         let mut bytes = Vec::with_capacity(CHUNK_BYTES);
-        match timeout_at(until, self.stream.as_mut().ok_or_else(closed_error)?.read_buf(&mut bytes)).await {
+        match timeout_at(
+            until,
+            self.stream
+                .as_mut()
+                .ok_or_else(closed_error)?
+                .read_buf(&mut bytes),
+        )
+        .await
+        {
             Ok(Ok(1..)) if Instant::now() < self.deadline + GRACE / 2 => Ok(bytes),
-            Ok(Ok(1..)) | Err(_) => Err(DriverError::timeout("the instrument did not answer in time")),
+            Ok(Ok(1..)) | Err(_) => Err(DriverError::timeout(
+                "the instrument did not answer in time",
+            )),
             Ok(_) => {
                 *self.stream = None;
                 Err(closed_error())

@@ -17,8 +17,14 @@ impl Descriptor for Python {
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
         Capabilities {
-            has_instrument: device.python.as_ref().is_some_and(|python| python.link != PythonLink::None),
-            has_address: device.python.as_ref().is_some_and(|python| python.link.has_address()),
+            has_instrument: device
+                .python
+                .as_ref()
+                .is_some_and(|python| python.link != PythonLink::None),
+            has_address: device
+                .python
+                .as_ref()
+                .is_some_and(|python| python.link.has_address()),
             // A class may send anything when it is opened or read.
             allows_other_connections: false,
             has_action_steps: true,

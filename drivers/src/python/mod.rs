@@ -1,4 +1,5 @@
-//! Drivers that are written as Python classes. The node runs one process for each device. Devices can share a link.
+//! Drivers that are written as Python classes. The node runs one process for each device. Devices
+//! can share a link.
 //!
 //! ```text
 //!   bus ─► driver/ ───► call.rs ─► port.rs ═══ the process, run by process.rs: in the node, or in `labkeeper-drivers`
@@ -6,7 +7,8 @@
 //!                          ╚═ link.rs ════════ the instrument, if the node owns the connection to it
 //! ```
 //!
-//! The node identifies driver code only by its digest, and starts only code that is installed on this host.
+//! The node identifies driver code only by its digest, and starts only code that is installed on
+//! this host.
 
 mod array;
 mod call;
@@ -21,7 +23,9 @@ mod pushes;
 mod wire;
 
 pub use driver::PythonBus;
-pub use host::{HostDeployment, HostLogin, HostPackage, HostProgress, PAIRING_CODE_PREFIX, PAIRING_PREFIX};
+pub use host::{
+    HostDeployment, HostLogin, HostPackage, HostProgress, PAIRING_CODE_PREFIX, PAIRING_PREFIX,
+};
 pub use process::{InstalledDrivers, run_driver_process};
 
 use futures::future::BoxFuture;
@@ -40,7 +44,8 @@ pub struct ProgramCredentials {
     pub authority: String,
 }
 
-/// Returns what a node presents to the driver host at an address, or why it cannot connect. It must not block.
+/// Returns what a node presents to the driver host at an address, or why it cannot connect. It must
+/// not block.
 pub type HostLoginSource = Arc<dyn Fn(&str) -> Result<HostLogin, String> + Send + Sync>;
 
 /// A node's settings for running Python drivers.
@@ -48,10 +53,12 @@ pub type HostLoginSource = Arc<dyn Fn(&str) -> Result<HostLogin, String> + Send 
 pub struct PythonAccess {
     /// The driver code that is installed on this host.
     pub installed: InstalledDrivers,
-    /// The socket of the service that starts processes for the node. If `None`, the node starts them itself.
+    /// The socket of the service that starts processes for the node. If `None`, the node starts
+    /// them itself.
     pub launcher: Option<PathBuf>,
     /// Returns the credentials of a program. Called each time a program starts.
-    pub credentials: Arc<dyn Fn() -> BoxFuture<'static, Result<ProgramCredentials, String>> + Send + Sync>,
+    pub credentials:
+        Arc<dyn Fn() -> BoxFuture<'static, Result<ProgramCredentials, String>> + Send + Sync>,
     /// Called at each connection to a driver host.
     pub host_login: HostLoginSource,
     /// Returns the remaining time of the owner's lease if it is not renewed. It must not block.

@@ -1,7 +1,7 @@
 //! Answers a driver process that asks whether a write may start. Does no I/O.
 //!
-//! The answer is a duration, which the process counts from before its question. It therefore also holds on a driver host, whose clock the
-//! node does not know.
+//! The answer is a duration, which the process counts from before its question. It therefore also
+//! holds on a driver host, whose clock the node does not know.
 
 use super::wire::{self, ToDriverKind, pb};
 use crate::bus::{BusOptions, Restriction};
@@ -10,11 +10,11 @@ use labkeeper_model::site::{DeviceSpec, Fencing};
 use labkeeper_model::{LogIndex, Name, Value};
 use std::time::Duration;
 
-/// A permission is shortened by this fraction, because the clock of a driver host may run slower. It is twice the default `drift_ppm`.
+/// A permission is shortened by this fraction, because the clock of a driver host may run slower.
+/// It is twice the default `drift_ppm`.
 const DRIFT_DIVISOR: u32 = 50;
 /// Why the `@on` methods and long actions of a runtime before version 0.4 are restricted.
-pub(super) const UNGUARDED: &str =
-    "a tag is forced or held, and this driver's runtime cannot check its writes; install it again with this version";
+pub(super) const UNGUARDED: &str = "a tag is forced or held, and this driver's runtime cannot check its writes; install it again with this version";
 
 /// Applies the write guard to the writes of one driver process.
 pub(super) struct Permissions {
@@ -30,42 +30,77 @@ pub(super) struct Permissions {
 }
 
 impl Permissions {
-    /// Returns the response to a question. `permit` belongs to the request that is running, if there is one.
-    pub(super) fn answer(&self, ask: pb::from_driver::Ask, permit: Option<&SendPermit>) -> ToDriverKind {
-        let validity = ask.write.as_ref().filter(|_| ask.is_assignment).map_or(Ok(()), |write| self.check_assignment(write));
-        ToDriverKind::Permission(match validity.and_then(|()| self.decide(ask.write, permit.filter(|_| !ask.is_background))) {
-            Ok(valid) => {
-                let valid_ns = (valid - valid / DRIFT_DIVISOR).as_nanos().try_into().unwrap_or(u64::MAX);
-                pb::to_driver::Permission { refusal: String::new(), valid_ns }
-            }
-            Err(refusal) => pb::to_driver::Permission { refusal, valid_ns: 0 },
-        })
+    /// Returns the response to a question. `permit` belongs to the request that is running, if
+    /// there is one.
+    pub(super) fn answer(
+        &self,
+        ask: pb::from_driver::Ask,
+        permit: Option<&SendPermit>,
+    ) -> ToDriverKind {
+        let validity = ask
+            .write
+            .as_ref()
+            .filter(|_| ask.is_assignment)
+            .map_or(Ok(()), |write| self.check_assignment(write));
+        ToDriverKind::Permission(
+            match validity
+                .and_then(|()| self.decide(ask.write, permit.filter(|_| !ask.is_background)))
+            {
+                Ok(valid) => {
+                    let valid_ns = (valid - valid / DRIFT_DIVISOR)
+                        .as_nanos()
+                        .try_into()
+                        .unwrap_or(u64::MAX);
+                    pb::to_driver::Permission {
+                        refusal: String::new(),
+                        valid_ns,
+                    }
+                }
+                Err(refusal) => pb::to_driver::Permission {
+                    refusal,
+                    valid_ns: 0,
+                },
+            },
+        )
     }
 
     pub(super) fn restriction(&self) -> Option<Restriction> {
         self.options.rules.restriction(&self.name)
     }
 
-    /// Returns the time within which a write must start, so that the lease outlasts it. A driver host orders the writes of two owners, so
-    /// its `effect` does not count.
+    /// Returns the time within which a write must start, so that the lease outlasts it. A driver
+    /// host orders the writes of two owners, so its `effect` does not count.
     pub(super) fn start_within(&self) -> Duration {
-        let effect = self.device.effect.filter(|_| !matches!(self.device.fencing, Fencing::Gate { .. }));
+        let effect = self
+            .device
+            .effect
+            .filter(|_| !matches!(self.device.fencing, Fencing::Gate { .. }));
         let lease = (self.options.protocols.python.lease_remaining)();
-        self.device.timeout.min(lease.saturating_sub(effect.unwrap_or(self.options.write_timeout)))
+        self.device
+            .timeout
+            .min(lease.saturating_sub(effect.unwrap_or(self.options.write_timeout)))
     }
 
-    fn decide(&self, write: Option<pb::to_driver::Write>, permit: Option<&SendPermit>) -> Result<Duration, String> {
+    fn decide(
+        &self,
+        write: Option<pb::to_driver::Write>,
+        permit: Option<&SendPermit>,
+    ) -> Result<Duration, String> {
         let is_requested = write.is_none();
         // Only a method that is running can call another one.
         if let Some(permit) = permit.filter(|_| !is_requested) {
             permit.mark_started();
         }
-        let is_safe = write.map_or(Ok(false), |write| self.check_tag(write, permit.and(self.making_safe.as_ref())))?;
+        let is_safe = write.map_or(Ok(false), |write| {
+            self.check_tag(write, permit.and(self.making_safe.as_ref()))
+        })?;
         match permit {
             None => self.options.check_control()?,
             // A method can still switch its output off after its own command was refused.
             Some(_) if is_safe => (self.options.lease_check)()?,
-            Some(permit) if !permit.check() => return Err(permit.refusal().unwrap_or_default().to_owned()),
+            Some(permit) if !permit.check() => {
+                return Err(permit.refusal().unwrap_or_default().to_owned());
+            }
             Some(permit) => {
                 let time_left = permit.time_left();
                 if is_requested {
@@ -79,24 +114,47 @@ impl Permissions {
 
     /// Checks that the site will accept a value as a setpoint.
     fn check_assignment(&self, write: &pb::to_driver::Write) -> Result<(), String> {
-        let spec = self.device.tags.get(write.tag.as_str()).ok_or("the tag is not configured; add it with `labkeeper driver tags`")?;
-        let value = write.value.clone().and_then(wire::model_value).ok_or("the value is not a finite number")?;
-        spec.accept(&value).map(drop).map_err(|error| error.to_string())
+        let spec = self
+            .device
+            .tags
+            .get(write.tag.as_str())
+            .ok_or("the tag is not configured; add it with `labkeeper driver tags`")?;
+        let value = write
+            .value
+            .clone()
+            .and_then(wire::model_value)
+            .ok_or("the value is not a finite number")?;
+        spec.accept(&value)
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 
-    /// Checks a write that the driver's own code makes. Returns whether its value is the tag's safe value.
-    fn check_tag(&self, write: pb::to_driver::Write, making_safe: Option<&Name>) -> Result<bool, String> {
-        let Some((tag, spec)) = self.device.tags.get_key_value(write.tag.as_str()) else { return Ok(false) };
-        // A safe value or a stop may need other settings, such as a manual mode. It must not undo another safe value.
-        // A stop may also set its own setpoint to the current position.
+    /// Checks a write that the driver's own code makes. Returns whether its value is the tag's safe
+    /// value.
+    fn check_tag(
+        &self,
+        write: pb::to_driver::Write,
+        making_safe: Option<&Name>,
+    ) -> Result<bool, String> {
+        let Some((tag, spec)) = self.device.tags.get_key_value(write.tag.as_str()) else {
+            return Ok(false);
+        };
+        // A safe value or a stop may need other settings, such as a manual mode. It must not undo
+        // another safe value. A stop may also set its own setpoint to the current position.
         if making_safe.is_some() && (spec.safe.is_none() || spec.stop.as_ref() == making_safe) {
             return Ok(false);
         }
         // NaN equals no safe value.
-        let value = write.value.and_then(wire::model_value).and_then(|value| spec.coerce(&value).ok()).unwrap_or(Value::F64(f64::NAN));
+        let value = write
+            .value
+            .and_then(wire::model_value)
+            .and_then(|value| spec.coerce(&value).ok())
+            .unwrap_or(Value::F64(f64::NAN));
         self.options.rules.check_tag(&self.name, tag, &value)?;
         if let Some(began) = self.action_began {
-            self.options.rules.check_not_overtaken(&self.name, tag, &value, began)?;
+            self.options
+                .rules
+                .check_not_overtaken(&self.name, tag, &value, began)?;
         }
         Ok(spec.is_safe(&value))
     }

@@ -1,9 +1,10 @@
-//! The node's end of the *port*, the socket to a driver process. Exchanges frames, sends periodic lease messages, and grants credit for
-//! pushes. Dropping it ends the process.
+//! The node's end of the *port*, the socket to a driver process. Exchanges frames, sends periodic
+//! lease messages, and grants credit for pushes. Dropping it ends the process.
 //!
-//! Each frame is passed to the socket whole and without blocking. Lease messages and requests therefore cannot interleave, and there is no
-//! await between a write's guard and its frame. A process that lets the socket fill up is treated as dead. For a paired driver host, the
-//! frame is encrypted in memory first, and TLS keeps nothing for later.
+//! Each frame is passed to the socket whole and without blocking. Lease messages and requests
+//! therefore cannot interleave, and there is no await between a write's guard and its frame. A
+//! process that lets the socket fill up is treated as dead. For a paired driver host, the frame is
+//! encrypted in memory first, and TLS keeps nothing for later.
 
 use super::array;
 use super::pushes::PushQueue;
@@ -21,12 +22,15 @@ use tokio::io::unix::AsyncFd;
 use tokio::time::{Instant, sleep};
 use tokio_rustls::rustls::ClientConnection;
 
-/// The interval between lease messages, which is a third of the lease renewal interval. The kill timer of the process lags behind the lease
-/// by at most this much. For comparison, 0.3 s of the lease remain after an election.
+/// The interval between lease messages, which is a third of the lease renewal interval. The kill
+/// timer of the process lags behind the lease by at most this much. For comparison, 0.3 s of the
+/// lease remain after an election.
 const LEASE_EVERY: Duration = Duration::from_millis(100);
-/// The most credit that one lease message returns. It limits a process to 100,000 samples a second, so that it cannot occupy the node.
+/// The most credit that one lease message returns. It limits a process to 100,000 samples a second,
+/// so that it cannot occupy the node.
 const CREDIT_RETURNED_MAX: u32 = 10_000;
-/// The interval at which the condition of [`Port::close_when`] is checked. A user who has changed a pairing does not notice a second.
+/// The interval at which the condition of [`Port::close_when`] is checked. A user who has changed a
+/// pairing does not notice a second.
 const CLOSE_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 struct PortShared {
@@ -41,13 +45,22 @@ struct PortShared {
 
 impl PortShared {
     fn send(&self, kind: ToDriverKind, begin_by: u64) {
-        let frame = wire::frame(&pb::ToDriver { kind: Some(kind), begin_by });
-        let send_whole =
-            |bytes: &[u8]| rustix::net::send(&self.socket, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) == Ok(bytes.len());
+        let frame = wire::frame(&pb::ToDriver {
+            kind: Some(kind),
+            begin_by,
+        });
+        let send_whole = |bytes: &[u8]| {
+            rustix::net::send(
+                &self.socket,
+                bytes,
+                SendFlags::DONTWAIT | SendFlags::NOSIGNAL,
+            ) == Ok(bytes.len())
+        };
         let is_sent = match &self.tls {
             None => send_whole(&frame),
             Some(tls) => {
-                // The lock is held while sending, because records must arrive in the order of their encryption.
+                // The lock is held while sending, because records must arrive in the order of their
+                // encryption.
                 let mut tls = tls.lock();
                 encrypt(&mut tls, &frame).is_ok_and(|records| send_whole(&records))
             }
@@ -57,7 +70,8 @@ impl PortShared {
         }
     }
 
-    /// The reader still receives the remaining messages of the process, and then the end of the stream.
+    /// The reader still receives the remaining messages of the process, and then the end of the
+    /// stream.
     fn close(&self) {
         let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Both);
     }
@@ -65,8 +79,16 @@ impl PortShared {
     fn send_lease(&self, flags: pb::to_driver::Lease) {
         let owed = self.credit_to_return.swap(0, Ordering::Relaxed);
         let credit = owed.min(CREDIT_RETURNED_MAX);
-        self.credit_to_return.fetch_add(owed - credit, Ordering::Relaxed);
-        self.send(ToDriverKind::Lease(pb::to_driver::Lease { until: (self.kill_deadline)(), credit, ..flags }), 0);
+        self.credit_to_return
+            .fetch_add(owed - credit, Ordering::Relaxed);
+        self.send(
+            ToDriverKind::Lease(pb::to_driver::Lease {
+                until: (self.kill_deadline)(),
+                credit,
+                ..flags
+            }),
+            0,
+        );
     }
 }
 
@@ -80,13 +102,21 @@ fn encrypt(tls: &mut ClientConnection, frame: &[u8]) -> io::Result<Vec<u8>> {
     Ok(records)
 }
 
-/// Appends the plain text of the complete records to `incoming`. TLS keeps the start of an incomplete record.
-fn decrypt(tls: &mut ClientConnection, mut records: &[u8], incoming: &mut BytesMut) -> io::Result<()> {
+/// Appends the plain text of the complete records to `incoming`. TLS keeps the start of an
+/// incomplete record.
+fn decrypt(
+    tls: &mut ClientConnection,
+    mut records: &[u8],
+    incoming: &mut BytesMut,
+) -> io::Result<()> {
     while !records.is_empty() {
         if tls.read_tls(&mut records)? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let count = tls.process_new_packets().map_err(io::Error::other)?.plaintext_bytes_to_read();
+        let count = tls
+            .process_new_packets()
+            .map_err(io::Error::other)?
+            .plaintext_bytes_to_read();
         let start = incoming.len();
         incoming.resize(start + count, 0);
         tls.reader().read_exact(&mut incoming[start..])?;
@@ -128,7 +158,10 @@ pub(super) struct Port {
 }
 
 impl Port {
-    #[expect(deprecated, reason = "the replacement is unsafe and needs a guarantee that `OwnedFd` already gives")]
+    #[expect(
+        deprecated,
+        reason = "the replacement is unsafe and needs a guarantee that `OwnedFd` already gives"
+    )]
     pub(super) fn open(
         socket: OwnedFd,
         tls: Option<ClientConnection>,
@@ -146,7 +179,9 @@ impl Port {
         tokio::spawn(async move {
             loop {
                 sleep(LEASE_EVERY).await;
-                let Some(shared) = weak_shared.upgrade() else { return };
+                let Some(shared) = weak_shared.upgrade() else {
+                    return;
+                };
                 shared.send_lease(pb::to_driver::Lease::default());
             }
         });
@@ -171,7 +206,9 @@ impl Port {
         tokio::spawn(async move {
             loop {
                 sleep(CLOSE_CHECK_EVERY).await;
-                let Some(shared) = weak_shared.upgrade() else { return };
+                let Some(shared) = weak_shared.upgrade() else {
+                    return;
+                };
                 if condition() {
                     return shared.close();
                 }
@@ -191,15 +228,22 @@ impl Port {
 
     /// Asks the process to end its running method.
     pub(super) fn interrupt(&self) {
-        self.shared.send_lease(pb::to_driver::Lease { interrupts: true, ..pb::to_driver::Lease::default() });
+        self.shared.send_lease(pb::to_driver::Lease {
+            interrupts: true,
+            ..pb::to_driver::Lease::default()
+        });
     }
 
     /// Tells the process that unread input belongs to another device.
     pub(super) fn discard_input(&self) {
-        self.shared.send_lease(pb::to_driver::Lease { discards_input: true, ..pb::to_driver::Lease::default() });
+        self.shared.send_lease(pb::to_driver::Lease {
+            discards_input: true,
+            ..pb::to_driver::Lease::default()
+        });
     }
 
-    /// Returns the next message, or `None` after a push or a part of an array, which are buffered. Cancel safe.
+    /// Returns the next message, or `None` after a push or a part of an array, which are buffered.
+    /// Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Option<FromDriverKind>, PortLost> {
         let message = loop {
             if let Some(message) = wire::take(&mut self.incoming).map_err(PortLost::Ended)? {
@@ -214,7 +258,13 @@ impl Port {
                 }
                 Ok(count)
             };
-            self.shared.socket.async_io(Interest::READABLE, receive).await.ok().filter(|count| *count > 0).ok_or(PortLost::Closed)?;
+            self.shared
+                .socket
+                .async_io(Interest::READABLE, receive)
+                .await
+                .ok()
+                .filter(|count| *count > 0)
+                .ok_or(PortLost::Closed)?;
         };
         self.last_received_at = Instant::now();
         match message {
@@ -223,10 +273,14 @@ impl Port {
                 self.has_event |= push.has_event;
                 self.has_due_setter |= push.has_due_setter;
                 self.dropped = self.dropped.saturating_add(push.dropped);
-                self.pushed.add(push, self.last_received_at.into_std()).map_err(PortLost::Ended)?;
+                self.pushed
+                    .add(push, self.last_received_at.into_std())
+                    .map_err(PortLost::Ended)?;
                 Ok(None)
             }
-            FromDriverKind::ArrayPart(part) => array::append(&mut self.array, part).map(|()| None).map_err(PortLost::Ended),
+            FromDriverKind::ArrayPart(part) => array::append(&mut self.array, part)
+                .map(|()| None)
+                .map_err(PortLost::Ended),
             FromDriverKind::MayBeShifted(_) => {
                 self.may_be_shifted = true;
                 Ok(None)
@@ -241,6 +295,8 @@ impl Port {
 
     /// Allows the process to push so many more samples.
     pub(super) fn return_credit(&self, credit: usize) {
-        self.shared.credit_to_return.fetch_add(u32::try_from(credit).unwrap_or_default(), Ordering::Relaxed);
+        self.shared
+            .credit_to_return
+            .fetch_add(u32::try_from(credit).unwrap_or_default(), Ordering::Relaxed);
     }
 }

@@ -1,4 +1,5 @@
-//! The types of SECoP, as a node describes them, and the conversion of their values. Does no I/O. The fuzz target includes this file.
+//! The types of SECoP, as a node describes them, and the conversion of their values. Does no I/O.
+//! The fuzz target includes this file.
 
 use labkeeper_model::Value;
 use labkeeper_model::site::{Limits, ValueType};
@@ -27,10 +28,13 @@ impl<'j> DataInfo<'j> {
 
     /// Returns the type of the part at a JSON pointer.
     pub(super) fn at(self, pointer: &str) -> Option<Self> {
-        pointer.split('/').skip(1).try_fold(self, |info, key| info.member(&key.replace("~1", "/").replace("~0", "~")))
+        pointer.split('/').skip(1).try_fold(self, |info, key| {
+            info.member(&key.replace("~1", "/").replace("~0", "~"))
+        })
     }
 
-    /// Returns the type of a tag that holds every value of this type. Returns `None` if it is not a scalar.
+    /// Returns the type of a tag that holds every value of this type. Returns `None` if it is not a
+    /// scalar.
     pub(super) fn value_type(self) -> Option<ValueType> {
         Some(match self.kind() {
             "double" | "scaled" => ValueType::F64,
@@ -44,29 +48,52 @@ impl<'j> DataInfo<'j> {
 
     /// Returns the step of a `scaled`, which is sent as a whole number of steps.
     pub(super) fn step(self) -> Option<f64> {
-        self.0["scale"].as_f64().filter(|step| self.kind() == "scaled" && *step > 0.0)
+        self.0["scale"]
+            .as_f64()
+            .filter(|step| self.kind() == "scaled" && *step > 0.0)
     }
 
     /// Returns the smallest difference between two distinct values.
     pub(super) fn absolute_resolution(self) -> f64 {
-        self.0["absolute_resolution"].as_f64().filter(|resolution| *resolution >= 0.0).or(self.step()).unwrap_or_default()
+        self.0["absolute_resolution"]
+            .as_f64()
+            .filter(|resolution| *resolution >= 0.0)
+            .or(self.step())
+            .unwrap_or_default()
     }
 
-    /// Returns the same as a fraction of the value. The standard's default for a `double` allows for single precision.
+    /// Returns the same as a fraction of the value. The standard's default for a `double` allows
+    /// for single precision.
     pub(super) fn relative_resolution(self) -> f64 {
-        let stated = self.0["relative_resolution"].as_f64().filter(|resolution| (0.0..1.0).contains(resolution));
-        if self.kind() == "double" { stated.unwrap_or(1.2e-7) } else { 0.0 }
+        let stated = self.0["relative_resolution"]
+            .as_f64()
+            .filter(|resolution| (0.0..1.0).contains(resolution));
+        if self.kind() == "double" {
+            stated.unwrap_or(1.2e-7)
+        } else {
+            0.0
+        }
     }
 
     /// Converts a number of steps. A step of 1/n divides, so that three steps of 0.1 are 0.3.
     fn scale(self, raw: f64) -> f64 {
-        self.step().map_or(raw, |step| if 1.0 / (1.0 / step).round() == step { raw / (1.0 / step).round() } else { raw * step })
+        self.step().map_or(raw, |step| {
+            if 1.0 / (1.0 / step).round() == step {
+                raw / (1.0 / step).round()
+            } else {
+                raw * step
+            }
+        })
     }
 
     /// Returns the range, if the type has at least one limit.
     pub(super) fn range(self) -> Option<Limits> {
-        let [min, max] = ["min", "max"].map(|key| self.0[key].as_f64().map(|limit| self.scale(limit)));
-        min.or(max).map(|_| Limits { min: min.unwrap_or(f64::MIN), max: max.unwrap_or(f64::MAX) })
+        let [min, max] =
+            ["min", "max"].map(|key| self.0[key].as_f64().map(|limit| self.scale(limit)));
+        min.or(max).map(|_| Limits {
+            min: min.unwrap_or(f64::MIN),
+            max: max.unwrap_or(f64::MAX),
+        })
     }
 
     /// Converts a received scalar. `null`, which also stands for NaN, becomes NaN.
@@ -75,20 +102,29 @@ impl<'j> DataInfo<'j> {
             Json::Null => Some(Value::F64(f64::NAN)),
             Json::Bool(flag) => Some(Value::Bool(*flag)),
             Json::String(text) => Some(Value::Text(text.clone())),
-            Json::Number(number) if self.step().is_some() => number.as_f64().map(|raw| Value::F64(self.scale(raw))),
-            Json::Number(number) => {
-                number.as_i64().map(Value::I64).or_else(|| number.as_u64().map(Value::U64)).or_else(|| number.as_f64().map(Value::F64))
+            Json::Number(number) if self.step().is_some() => {
+                number.as_f64().map(|raw| Value::F64(self.scale(raw)))
             }
+            Json::Number(number) => number
+                .as_i64()
+                .map(Value::I64)
+                .or_else(|| number.as_u64().map(Value::U64))
+                .or_else(|| number.as_f64().map(Value::F64)),
             Json::Array(_) | Json::Object(_) => None,
         }
     }
 
-    /// Returns why the type does not allow an encoded value. Not every node checks its own limits and states.
+    /// Returns why the type does not allow an encoded value. Not every node checks its own limits
+    /// and states.
     pub(super) fn violation(self, encoded: &Json) -> Option<String> {
         let number = encoded.as_f64()?;
         if self.kind() == "enum" {
-            let is_defined = self.0["members"].as_object()?.values().any(|code| code.as_f64() == Some(number));
-            return (!is_defined).then(|| format!("the node defines no state {number}; use one of its states"));
+            let is_defined = self.0["members"]
+                .as_object()?
+                .values()
+                .any(|code| code.as_f64() == Some(number));
+            return (!is_defined)
+                .then(|| format!("the node defines no state {number}; use one of its states"));
         }
         let (Limits { min, max }, number) = (self.range()?, self.scale(number));
         if number < min {
@@ -120,16 +156,31 @@ mod tests {
     #[test]
     fn pointer_selects_the_type_of_a_member() {
         let info = json!({"type": "tuple", "members": [{"type": "enum"}, {"type": "struct", "members": {"a/b": {"type": "array", "members": {"type": "int"}}}}]});
-        let kinds = ["", "/0", "/1/a~1b/7", "/2", "/0/0", "/1/a~1b/x"].map(|pointer| DataInfo(&info).at(pointer).map(DataInfo::kind));
-        assert_eq!(kinds, [Some("tuple"), Some("enum"), Some("int"), None, None, None]);
+        let kinds = ["", "/0", "/1/a~1b/7", "/2", "/0/0", "/1/a~1b/x"]
+            .map(|pointer| DataInfo(&info).at(pointer).map(DataInfo::kind));
+        assert_eq!(
+            kinds,
+            [Some("tuple"), Some("enum"), Some("int"), None, None, None]
+        );
     }
 
     #[test]
     fn one_sided_limits_and_states_are_enforced() {
-        let allowed = |info: Json| [-5, 0, 7].map(|number: i32| DataInfo(&info).violation(&number.into()).is_none());
-        assert_eq!(allowed(json!({"type": "double", "min": 0})), [false, true, true]);
-        assert_eq!(allowed(json!({"type": "scaled", "scale": 0.1, "max": 6})), [true, true, false]);
-        assert_eq!(allowed(json!({"type": "enum", "members": {"off": 0, "on": 9}})), [false, true, false]);
+        let allowed = |info: Json| {
+            [-5, 0, 7].map(|number: i32| DataInfo(&info).violation(&number.into()).is_none())
+        };
+        assert_eq!(
+            allowed(json!({"type": "double", "min": 0})),
+            [false, true, true]
+        );
+        assert_eq!(
+            allowed(json!({"type": "scaled", "scale": 0.1, "max": 6})),
+            [true, true, false]
+        );
+        assert_eq!(
+            allowed(json!({"type": "enum", "members": {"off": 0, "on": 9}})),
+            [false, true, false]
+        );
         assert_eq!(allowed(json!({"type": "double"})), [true; 3]);
     }
 

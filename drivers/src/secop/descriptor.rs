@@ -18,10 +18,17 @@ impl Descriptor for Secop {
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
-        Capabilities { confirms_final_value: true, has_login: true, ..Capabilities::of_instrument(device) }
+        Capabilities {
+            confirms_final_value: true,
+            has_login: true,
+            ..Capabilities::of_instrument(device)
+        }
     }
 
-    fn browse<'a>(&self, request: &'a BrowseRequest) -> BoxFuture<'a, Result<Catalog, DriverError>> {
+    fn browse<'a>(
+        &self,
+        request: &'a BrowseRequest,
+    ) -> BoxFuture<'a, Result<Catalog, DriverError>> {
         Box::pin(super::browse(request))
     }
 }

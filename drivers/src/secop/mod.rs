@@ -5,8 +5,8 @@
 //!                          └── parameters.rs ── datainfo.rs  updates and module states -> readings               (pure)
 //! ```
 //!
-//! After `activate`, the node sends every value and then each change, so tags are pushed and not polled. `polling.rs` detects that
-//! the node's own polling has stopped.
+//! After `activate`, the node sends every value and then each change, so tags are pushed and not
+//! polled. `polling.rs` detects that the node's own polling has stopped.
 
 mod browse;
 mod connection;

@@ -1,7 +1,9 @@
-//! Detects that a node has stopped polling a module, although it still answers pings. The caller passes in the time.
+//! Detects that a node has stopped polling a module, although it still answers pings. The caller
+//! passes in the time.
 //!
-//! SECoP lets a node omit unchanged values, so a value that rests looks like one whose polling hangs. Both count as stale. A `read` would
-//! tell them apart, but frappy handles one request at a time, so a `read` of a hung module would block the safe values of all modules.
+//! SECoP lets a node omit unchanged values, so a value that rests looks like one whose polling
+//! hangs. Both count as stale. A `read` would tell them apart, but frappy handles one request at a
+//! time, so a `read` of a hung module would block the safe values of all modules.
 
 use super::parameters::Parameters;
 use crate::driver::Reading;
@@ -13,9 +15,11 @@ use tokio::time::Instant;
 
 /// The cause that users see. A new owner recognizes the state by this text.
 pub(super) const STOPPED: &str = "the node has stopped updating this module; check its polling, or set max_age if the value may rest";
-/// How many pauses may pass without an update. A value that changes at random almost never rests for five times its longest pause.
+/// How many pauses may pass without an update. A value that changes at random almost never rests
+/// for five times its longest pause.
 const MISSED_MAX: u32 = 5;
-/// The part of the longest pause that each update keeps, so that a single delay is forgotten after a few hundred polls.
+/// The part of the longest pause that each update keeps, so that a single delay is forgotten after
+/// a few hundred polls.
 const PAUSE_DECAY: f64 = 0.99;
 
 /// The updates of one module.
@@ -29,35 +33,60 @@ pub(super) struct Polling {
     recent: BTreeMap<String, Instant>,
 }
 
-/// Returns how long a module may be silent, if it states a poll interval. A slow request may delay the polls.
-pub(super) fn silence_max(parameters: &Parameters, module: &str, longest_pause: Duration) -> Option<Duration> {
-    Some(MISSED_MAX * parameters.poll_interval(module)?.max(longest_pause) + parameters.reply_timeout())
+/// Returns how long a module may be silent, if it states a poll interval. A slow request may delay
+/// the polls.
+pub(super) fn silence_max(
+    parameters: &Parameters,
+    module: &str,
+    longest_pause: Duration,
+) -> Option<Duration> {
+    Some(
+        MISSED_MAX * parameters.poll_interval(module)?.max(longest_pause)
+            + parameters.reply_timeout(),
+    )
 }
 
 impl Polling {
     /// Takes the first reports of a connection. Their times show a hang that began earlier.
-    pub(super) fn record_connection(&mut self, parameters: &Parameters, module: &str, now: Instant) {
+    pub(super) fn record_connection(
+        &mut self,
+        parameters: &Parameters,
+        module: &str,
+        now: Instant,
+    ) {
         let obtained_at = |name: &str| now.checked_sub(parameters.first_age(module, name)?);
         // Without a time, the report may repeat an old value.
         let first_seen_at = parameters.has_reported(module, "value").then_some(now);
-        self.has_stopped &= obtained_at("value").is_none() && parameters.poll_interval(module).is_some();
+        self.has_stopped &=
+            obtained_at("value").is_none() && parameters.poll_interval(module).is_some();
         self.value_at = obtained_at("value").or(self.value_at).or(first_seen_at);
         let others = parameters.names(module).filter(|name| *name != "value");
-        self.recent.extend(others.filter_map(|name| Some((name.to_owned(), obtained_at(name)?))));
+        self.recent
+            .extend(others.filter_map(|name| Some((name.to_owned(), obtained_at(name)?))));
         self.check(parameters, module, now);
     }
 
     /// Records the update of a parameter. Returns whether the module's polling has resumed with it.
-    pub(super) fn record_update(&mut self, parameters: &Parameters, (module, name): (&str, &str), now: Instant) -> bool {
+    pub(super) fn record_update(
+        &mut self,
+        parameters: &Parameters,
+        (module, name): (&str, &str),
+        now: Instant,
+    ) -> bool {
         if name != "value" {
             self.recent.insert(name.to_owned(), now);
             return false;
         }
         let had_stopped = std::mem::take(&mut self.has_stopped);
-        let pause = self.value_at.replace(now).map_or(Duration::ZERO, |at| now.duration_since(at));
+        let pause = self
+            .value_at
+            .replace(now)
+            .map_or(Duration::ZERO, |at| now.duration_since(at));
         self.longest_pause = if had_stopped {
             // The length of a hang must not become the limit for the next one.
-            2 * self.longest_pause.max(parameters.poll_interval(module).unwrap_or_default())
+            2 * self
+                .longest_pause
+                .max(parameters.poll_interval(module).unwrap_or_default())
         } else {
             pause.max(self.longest_pause.mul_f64(PAUSE_DECAY))
         };
@@ -66,9 +95,13 @@ impl Polling {
 
     /// Checks the silence. Returns whether a parameter has become stale since the last check.
     pub(super) fn check(&mut self, parameters: &Parameters, module: &str, now: Instant) -> bool {
-        let Some(limit) = silence_max(parameters, module, self.longest_pause) else { return false };
+        let Some(limit) = silence_max(parameters, module, self.longest_pause) else {
+            return false;
+        };
         let before = (self.has_stopped, self.recent.len());
-        self.has_stopped |= self.value_at.is_some_and(|at| now.duration_since(at) > limit);
+        self.has_stopped |= self
+            .value_at
+            .is_some_and(|at| now.duration_since(at) > limit);
         self.recent.retain(|_, at| now.duration_since(*at) <= limit);
         self.has_stopped && before != (self.has_stopped, self.recent.len())
     }
@@ -83,9 +116,12 @@ impl Polling {
 pub(super) fn stale(reading: Reading, cause: &str) -> Reading {
     let (quality, message) = (Quality::Uncertain(UncertainReason::Stale), cause.to_owned());
     match reading {
-        Reading::Value(value) | Reading::Timestamped(value, _) => {
-            Reading::Degraded { value: Some(value), quality, message, keeps_last_good: false }
-        }
+        Reading::Value(value) | Reading::Timestamped(value, _) => Reading::Degraded {
+            value: Some(value),
+            quality,
+            message,
+            keeps_last_good: false,
+        },
         other => variable::uncertain(other, message),
     }
 }
@@ -96,10 +132,12 @@ mod tests {
     use crate::secop::message::Message;
     use serde_json::json;
 
-    /// Returns a node whose module `m` is polled every second, with these first reports at its time 1000.
+    /// Returns a node whose module `m` is polled every second, with these first reports at its
+    /// time 1000.
     fn node(reports: &[&str]) -> Parameters {
         let number = json!({ "datainfo": { "type": "double" } });
-        let module = json!({ "pollinterval": 1.0, "accessibles": { "value": number, "power": number } });
+        let module =
+            json!({ "pollinterval": 1.0, "accessibles": { "value": number, "power": number } });
         let mut parameters = Parameters::new(json!({ "modules": { "m": module } }));
         parameters.store_clock(r#"[null, {"t": 1000}]"#);
         for report in reports {
@@ -108,9 +146,15 @@ mod tests {
         parameters
     }
 
-    /// Returns the seconds at which a parameter becomes stale. `updated` gives the parameter that is updated in each second.
-    fn stops(reports: &[&str], name: &str, updated: impl Fn(u64) -> Option<&'static str>) -> Vec<u64> {
-        let (parameters, start, mut polling, mut was_stale) = (node(reports), Instant::now(), Polling::default(), false);
+    /// Returns the seconds at which a parameter becomes stale. `updated` gives the parameter that
+    /// is updated in each second.
+    fn stops(
+        reports: &[&str],
+        name: &str,
+        updated: impl Fn(u64) -> Option<&'static str>,
+    ) -> Vec<u64> {
+        let (parameters, start, mut polling, mut was_stale) =
+            (node(reports), Instant::now(), Polling::default(), false);
         polling.record_connection(&parameters, "m", start);
         let step = |second: &u64| {
             let now = start + Duration::from_secs(*second);
@@ -125,13 +169,22 @@ mod tests {
     }
 
     fn value_stops(is_updated: impl Fn(u64) -> bool) -> Vec<u64> {
-        stops(&["update m:value [1]"], "value", |second| is_updated(second).then_some("value"))
+        stops(&["update m:value [1]"], "value", |second| {
+            is_updated(second).then_some("value")
+        })
     }
 
     #[test]
     fn each_end_of_regular_updates_is_detected() {
-        assert_eq!(value_stops(|second| second <= 20 || (500..=600).contains(&second)), [36, 616]);
-        assert_eq!(value_stops(|second| second <= 100 && second.is_multiple_of(4)), [131], "the polls are slower than configured");
+        assert_eq!(
+            value_stops(|second| second <= 20 || (500..=600).contains(&second)),
+            [36, 616]
+        );
+        assert_eq!(
+            value_stops(|second| second <= 100 && second.is_multiple_of(4)),
+            [131],
+            "the polls are slower than configured"
+        );
     }
 
     #[test]
@@ -142,8 +195,14 @@ mod tests {
 
     #[test]
     fn silence_before_the_connection_counts_by_the_clock_of_the_node() {
-        assert_eq!(stops(&[r#"update m:value [1, {"t": 990}]"#], "value", |_| None), [6]);
-        assert_eq!(stops(&[r#"update m:value [1, {"t": 5}]"#], "value", |_| None), [0]);
+        assert_eq!(
+            stops(&[r#"update m:value [1, {"t": 990}]"#], "value", |_| None),
+            [6]
+        );
+        assert_eq!(
+            stops(&[r#"update m:value [1, {"t": 5}]"#], "value", |_| None),
+            [0]
+        );
     }
 
     #[test]
@@ -153,12 +212,23 @@ mod tests {
 
     #[test]
     fn other_parameter_is_stale_only_without_updates_of_its_own() {
-        assert_eq!(stops(&["update m:value [1]"], "power", |second| (second <= 100).then_some("power")), [116]);
+        assert_eq!(
+            stops(&["update m:value [1]"], "power", |second| (second <= 100)
+                .then_some("power")),
+            [116]
+        );
         assert!(stops(&["update m:value [1]"], "power", |_| Some("value")).is_empty());
     }
 
     #[test]
     fn module_that_has_never_had_a_value_is_not_watched() {
-        assert!(stops(&[r#"error_update m:value ["ConfigError", "not initialized", {}]"#], "power", |_| None).is_empty());
+        assert!(
+            stops(
+                &[r#"error_update m:value ["ConfigError", "not initialized", {}]"#],
+                "power",
+                |_| None
+            )
+            .is_empty()
+        );
     }
 }

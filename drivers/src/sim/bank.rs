@@ -30,9 +30,18 @@ impl Model for Bank {
     fn step(&mut self, _dt: f64) {}
 
     fn publish(&self, image: &mut Image) {
-        for (written, mirror) in [(Table::Coil, Table::Discrete), (Table::Holding, Table::Input)] {
+        for (written, mirror) in [
+            (Table::Coil, Table::Discrete),
+            (Table::Holding, Table::Input),
+        ] {
             for (address, data) in image.content(written) {
-                image.set(Register { table: mirror, address }, &data);
+                image.set(
+                    Register {
+                        table: mirror,
+                        address,
+                    },
+                    &data,
+                );
             }
         }
     }

@@ -1,5 +1,5 @@
-//! The `chiller` model, a recirculating chiller. A pump moves water through a load that heats it. A compressor, or a heater for warming up,
-//! keeps the outlet temperature at the setpoint.
+//! The `chiller` model, a recirculating chiller. A pump moves water through a load that heats it. A
+//! compressor, or a heater for warming up, keeps the outlet temperature at the setpoint.
 //!
 //! All values have the most significant register first.
 //!
@@ -20,7 +20,8 @@
 //! | discrete:1 | bool | r | | low flow: below 3 L/min while running |
 //! | discrete:2 | bool | r | | outlet within 0.5 K of the setpoint |
 //!
-//! The chiller starts running at 22 degC with a setpoint of 15 degC, which it reaches in about a minute.
+//! The chiller starts running at 22 degC with a setpoint of 15 degC, which it reaches in about a
+//! minute.
 
 use super::image::{Field, Image};
 use super::model::Model;
@@ -50,7 +51,8 @@ const AMBIENT: f64 = 22.0;
 const CAPACITY: f64 = 12.5;
 /// Heat exchange with the room, in kW/K.
 const LOSS: f64 = 0.02;
-/// The mean heat output of the load in kW, the amplitude of its oscillation in kW, and the period in s.
+/// The mean heat output of the load in kW, the amplitude of its oscillation in kW, and the period
+/// in s.
 const LOAD: (f64, f64, f64) = (1.5, 0.3, 60.0);
 /// The maximum heating (negative) and cooling power, in kW.
 const COOLING_RANGE: (f64, f64) = (-2.0, 4.0);
@@ -97,18 +99,28 @@ impl Chiller {
     /// Returns the heat from the load in kW. Without flow, none of it reaches the water.
     fn load(&self) -> f64 {
         let (mean, amplitude, period) = LOAD;
-        if self.flow < 1.0 { 0.0 } else { mean + amplitude * (self.elapsed * std::f64::consts::TAU / period).sin() }
+        if self.flow < 1.0 {
+            0.0
+        } else {
+            mean + amplitude * (self.elapsed * std::f64::consts::TAU / period).sin()
+        }
     }
 
     fn power_kw(&self) -> f64 {
-        // The compressor moves three times as much heat as it consumes in power. The pump's power grows with the cube of the flow.
+        // The compressor moves three times as much heat as it consumes in power. The pump's power
+        // grows with the cube of the flow.
         self.cooling.max(0.0) / 3.0 + (-self.cooling).max(0.0) + 0.1 * (self.flow / 15.0).powi(3)
     }
 
     fn integrate(&mut self, dt: f64) {
         self.elapsed += dt;
         self.running_s += if self.run { dt } else { 0.0 };
-        self.flow = approach(self.flow, if self.run { self.flow_setpoint } else { 0.0 }, dt, 2.0);
+        self.flow = approach(
+            self.flow,
+            if self.run { self.flow_setpoint } else { 0.0 },
+            dt,
+            2.0,
+        );
         let demand = if self.run && self.flow >= FLOW_LOW {
             self.controller.step(self.outlet - self.setpoint, dt)
         } else {
@@ -116,7 +128,8 @@ impl Chiller {
             0.0
         };
         self.cooling = approach(self.cooling, demand, dt, 3.0);
-        self.outlet += (self.load() - self.cooling + LOSS * (AMBIENT - self.outlet)) / CAPACITY * dt;
+        self.outlet +=
+            (self.load() - self.cooling + LOSS * (AMBIENT - self.outlet)) / CAPACITY * dt;
     }
 }
 
@@ -129,16 +142,27 @@ impl Model for Chiller {
             .with(LABEL, Value::Text(String::new()))
             .with(RUN, Value::Bool(self.run))
             .with(RUNNING_TIME, Value::U64(0));
-        let image = [PUMP_RUNNING, LOW_FLOW, AT_SETPOINT].into_iter().fold(image, |image, bit| image.with(bit, Value::Bool(false)));
-        let mut image =
-            [OUTLET, RETURN_TEMPERATURE, FLOW, PRESSURE, POWER].into_iter().fold(image, |image, field| image.with(field, Value::F64(0.0)));
+        let image = [PUMP_RUNNING, LOW_FLOW, AT_SETPOINT]
+            .into_iter()
+            .fold(image, |image, bit| image.with(bit, Value::Bool(false)));
+        let mut image = [OUTLET, RETURN_TEMPERATURE, FLOW, PRESSURE, POWER]
+            .into_iter()
+            .fold(image, |image, field| image.with(field, Value::F64(0.0)));
         self.publish(&mut image);
         image
     }
 
     fn apply_write(&mut self, image: &Image) -> Result<(), Exception> {
-        let within = |field, low, high| image.number(field).filter(|v| (low..=high).contains(v)).ok_or(Exception::IllegalDataValue);
-        let (setpoint, flow_setpoint) = (within(SETPOINT, 5.0, 40.0)?, within(FLOW_SETPOINT, 5.0, 30.0)?);
+        let within = |field, low, high| {
+            image
+                .number(field)
+                .filter(|v| (low..=high).contains(v))
+                .ok_or(Exception::IllegalDataValue)
+        };
+        let (setpoint, flow_setpoint) = (
+            within(SETPOINT, 5.0, 40.0)?,
+            within(FLOW_SETPOINT, 5.0, 30.0)?,
+        );
         (self.setpoint, self.flow_setpoint, self.run) = (setpoint, flow_setpoint, image.is_on(RUN));
         Ok(())
     }
@@ -150,7 +174,11 @@ impl Model for Chiller {
     }
 
     fn publish(&self, image: &mut Image) {
-        let rise = if self.flow < 1.0 { 0.0 } else { self.load() / (self.flow / 60.0 * WATER_HEAT_CAPACITY) };
+        let rise = if self.flow < 1.0 {
+            0.0
+        } else {
+            self.load() / (self.flow / 60.0 * WATER_HEAT_CAPACITY)
+        };
         image.put(OUTLET, Value::F64(self.outlet));
         image.put(RETURN_TEMPERATURE, Value::F64(self.outlet + rise));
         image.put(FLOW, Value::F64(self.flow));
@@ -159,7 +187,10 @@ impl Model for Chiller {
         image.put(RUNNING_TIME, Value::U64(self.running_s as u64));
         image.put(PUMP_RUNNING, Value::Bool(self.flow > 0.5));
         image.put(LOW_FLOW, Value::Bool(self.run && self.flow < FLOW_LOW));
-        image.put(AT_SETPOINT, Value::Bool((self.outlet - self.setpoint).abs() <= 0.5));
+        image.put(
+            AT_SETPOINT,
+            Value::Bool((self.outlet - self.setpoint).abs() <= 0.5),
+        );
     }
 }
 
@@ -176,7 +207,11 @@ mod tests {
             chiller.step(60.0);
             for _ in 0..600 {
                 chiller.step(0.1);
-                assert!((chiller.outlet - setpoint).abs() <= 0.5, "{} at set point {setpoint}", chiller.outlet);
+                assert!(
+                    (chiller.outlet - setpoint).abs() <= 0.5,
+                    "{} at set point {setpoint}",
+                    chiller.outlet
+                );
             }
         }
     }
@@ -210,7 +245,10 @@ mod tests {
         let mut image = chiller.image();
         image.put(SETPOINT, Value::F64(41.0));
         image.put(RUN, Value::Bool(false));
-        assert_eq!(chiller.apply_write(&image), Err(Exception::IllegalDataValue));
+        assert_eq!(
+            chiller.apply_write(&image),
+            Err(Exception::IllegalDataValue)
+        );
         assert!(chiller.run && chiller.setpoint == 15.0);
     }
 }

@@ -1,5 +1,5 @@
-//! The `clock` model: a device whose registers contain the current time. A test can compute the value of any register at any moment,
-//! without recording it.
+//! The `clock` model: a device whose registers contain the current time. A test can compute the
+//! value of any register at any moment, without recording it.
 //!
 //! The most significant register comes first.
 //!
@@ -16,7 +16,8 @@ use crate::modbus::RawData;
 use labkeeper_model::Timestamp;
 use labkeeper_model::site::{Register, Table};
 
-/// The offset between consecutive values in milliseconds. It is longer than any reading takes to be recorded.
+/// The offset between consecutive values in milliseconds. It is longer than any reading takes to be
+/// recorded.
 const VALUE_OFFSET_MS: i64 = 10_000;
 
 /// A stateless device whose registers are computed from the time.
@@ -42,7 +43,8 @@ impl Model for Clock {
             let [high, low] = value_registers(now, address / 2);
             if address.is_multiple_of(2) { high } else { low }
         };
-        (first.table == Table::Input).then(|| RawData::Words((first.address..=last).map(word).collect()))
+        (first.table == Table::Input)
+            .then(|| RawData::Words((first.address..=last).map(word).collect()))
     }
 }
 
@@ -61,9 +63,16 @@ mod tests {
     fn each_value_is_the_time_plus_ten_seconds_per_position() {
         let now = Timestamp(5 * 0x1_0000_0000 * 1_000_000 + 65_536_000_000);
         let at = |table, address, count| Clock.read_at(now, Register { table, address }, count);
-        assert_eq!(at(Table::Input, 0, 5), Some(RawData::Words(vec![1, 0, 1, 10_000, 1])));
+        assert_eq!(
+            at(Table::Input, 0, 5),
+            Some(RawData::Words(vec![1, 0, 1, 10_000, 1]))
+        );
         assert_eq!(at(Table::Input, 3, 1), Some(RawData::Words(vec![10_000])));
-        assert_eq!(at(Table::Input, u16::MAX, 2), None, "there is no register after the last one");
+        assert_eq!(
+            at(Table::Input, u16::MAX, 2),
+            None,
+            "there is no register after the last one"
+        );
         assert_eq!(at(Table::Holding, 0, 1), None);
     }
 }

@@ -29,24 +29,53 @@ pub(super) struct Device {
 
 impl Device {
     /// Creates a device from its configuration, in its power-on state.
-    pub(super) fn new(name: &Name, spec: &DeviceSpec, fence_mode: FenceMode) -> Result<Self, PlantError> {
-        let unknown = || PlantError::UnknownModel { device: name.clone(), model: spec.simulate.clone().unwrap_or_default() };
+    pub(super) fn new(
+        name: &Name,
+        spec: &DeviceSpec,
+        fence_mode: FenceMode,
+    ) -> Result<Self, PlantError> {
+        let unknown = || PlantError::UnknownModel {
+            device: name.clone(),
+            model: spec.simulate.clone().unwrap_or_default(),
+        };
         let model = model(spec.simulate.as_deref(), name.as_str()).ok_or_else(unknown)?;
         let mut image = model.image();
         let fence = match spec.fencing {
             Fencing::DeviceToken { register } => {
-                image = image.with(Field::new(register.table, register.address, ValueType::U32), Value::U64(0));
+                image = image.with(
+                    Field::new(register.table, register.address, ValueType::U32),
+                    Value::U64(0),
+                );
                 Some(Fence::new(register, fence_mode))
             }
             _ => None,
         };
-        Ok(Self { name: name.clone(), quirks: Quirks::default(), reads: 0, model, image, fault: None, frozen: None, fence })
+        Ok(Self {
+            name: name.clone(),
+            quirks: Quirks::default(),
+            reads: 0,
+            model,
+            image,
+            fault: None,
+            frozen: None,
+            fence,
+        })
     }
 
     /// Applies the configured quirks.
-    pub(super) fn apply_quirks(&mut self, name: &Name, quirks: &[String], now: Timestamp) -> Result<(), PlantError> {
+    pub(super) fn apply_quirks(
+        &mut self,
+        name: &Name,
+        quirks: &[String],
+        now: Timestamp,
+    ) -> Result<(), PlantError> {
         for quirk in quirks {
-            self.quirks.add(quirk).ok_or_else(|| PlantError::UnknownQuirk { device: name.clone(), quirk: quirk.clone() })?;
+            self.quirks
+                .add(quirk)
+                .ok_or_else(|| PlantError::UnknownQuirk {
+                    device: name.clone(),
+                    quirk: quirk.clone(),
+                })?;
         }
         self.inject(self.quirks.fault, now);
         Ok(())
@@ -64,14 +93,26 @@ impl Device {
     }
 
     /// Returns the data that a client reads, which is frozen while the device is stuck.
-    pub(super) fn read(&self, now: Timestamp, first: Register, count: u16) -> Result<RawData, Exception> {
-        let (image, at) = self.frozen.as_ref().map_or((&self.image, now), |(image, since)| (image, *since));
-        self.model.read_at(at, first, count).map_or_else(|| image.read(first, count), Ok)
+    pub(super) fn read(
+        &self,
+        now: Timestamp,
+        first: Register,
+        count: u16,
+    ) -> Result<RawData, Exception> {
+        let (image, at) = self
+            .frozen
+            .as_ref()
+            .map_or((&self.image, now), |(image, since)| (image, *since));
+        self.model
+            .read_at(at, first, count)
+            .map_or_else(|| image.read(first, count), Ok)
     }
 
     /// Returns the actual data, regardless of any fault.
     pub(super) fn peek(&self, now: Timestamp, first: Register, count: u16) -> Option<RawData> {
-        self.model.read_at(now, first, count).or_else(|| self.image.read(first, count).ok())
+        self.model
+            .read_at(now, first, count)
+            .or_else(|| self.image.read(first, count).ok())
     }
 
     /// Advances by `dt` seconds.
@@ -84,13 +125,24 @@ impl Device {
     ///
     /// # Errors
     /// Returns an exception if the write covers the fence but is not a valid claim.
-    pub(super) fn classify_write(&self, first: Register, data: &RawData) -> Result<WriteKind, Exception> {
-        self.fence.as_ref().map_or(Ok(WriteKind::Plain), |fence| fence.classify_write(first, data))
+    pub(super) fn classify_write(
+        &self,
+        first: Register,
+        data: &RawData,
+    ) -> Result<WriteKind, Exception> {
+        self.fence.as_ref().map_or(Ok(WriteKind::Plain), |fence| {
+            fence.classify_write(first, data)
+        })
     }
 
-    /// Performs a write, subject to the fence, for a client whose connection has claimed the epoch `claimed`. Returns the connection's
-    /// epoch afterwards.
-    pub(super) fn write_fenced(&mut self, claimed: Option<Epoch>, first: Register, data: &RawData) -> Result<Option<Epoch>, Exception> {
+    /// Performs a write, subject to the fence, for a client whose connection has claimed the epoch
+    /// `claimed`. Returns the connection's epoch afterwards.
+    pub(super) fn write_fenced(
+        &mut self,
+        claimed: Option<Epoch>,
+        first: Register,
+        data: &RawData,
+    ) -> Result<Option<Epoch>, Exception> {
         let kind = self.classify_write(first, data)?;
         if let Some(fence) = &mut self.fence {
             fence.admit(kind, claimed)?;
@@ -106,7 +158,10 @@ impl Device {
     /// Performs a write without checking the fence. A refused write changes nothing.
     pub(super) fn write(&mut self, first: Register, data: &RawData) -> Result<(), Exception> {
         let before = self.image.clone();
-        let written = self.image.write(first, data).and_then(|()| self.model.apply_write(&self.image));
+        let written = self
+            .image
+            .write(first, data)
+            .and_then(|()| self.model.apply_write(&self.image));
         match written {
             Ok(()) => self.model.publish(&mut self.image),
             Err(_) => self.image = before,

@@ -54,7 +54,9 @@ pub enum Fault {
 
 /// The error for a string that is not a valid fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("unknown fault {0:?}: use one of no_answer, slow:MS, exception:CODE, garbage, disconnect, flood, clamp:MAX, hang_up:MS, stuck")]
+#[error(
+    "unknown fault {0:?}: use one of no_answer, slow:MS, exception:CODE, garbage, disconnect, flood, clamp:MAX, hang_up:MS, stuck"
+)]
 pub struct UnknownFault(String);
 
 impl FromStr for Fault {
@@ -71,10 +73,18 @@ impl FromStr for Fault {
                 "stuck" => Self::Stuck,
                 _ => return Err(unknown()),
             },
-            Some(("slow", ms)) => Self::Slow { ms: ms.parse().map_err(|_| unknown())? },
-            Some(("clamp", max)) => Self::Clamp { max: max.parse().map_err(|_| unknown())? },
-            Some(("hang_up", ms)) => Self::HangUp { ms: ms.parse().map_err(|_| unknown())? },
-            Some(("exception", code)) => Self::Exception { code: code.parse().map_err(|_| unknown())? },
+            Some(("slow", ms)) => Self::Slow {
+                ms: ms.parse().map_err(|_| unknown())?,
+            },
+            Some(("clamp", max)) => Self::Clamp {
+                max: max.parse().map_err(|_| unknown())?,
+            },
+            Some(("hang_up", ms)) => Self::HangUp {
+                ms: ms.parse().map_err(|_| unknown())?,
+            },
+            Some(("exception", code)) => Self::Exception {
+                code: code.parse().map_err(|_| unknown())?,
+            },
             Some(_) => return Err(unknown()),
         })
     }
@@ -105,7 +115,10 @@ mod tests {
         let all = [
             (Fault::NoAnswer, r#"{"kind":"no_answer"}"#),
             (Fault::Slow { ms: 250 }, r#"{"kind":"slow","ms":250}"#),
-            (Fault::Exception { code: 4 }, r#"{"kind":"exception","code":4}"#),
+            (
+                Fault::Exception { code: 4 },
+                r#"{"kind":"exception","code":4}"#,
+            ),
             (Fault::Garbage, r#"{"kind":"garbage"}"#),
             (Fault::Disconnect, r#"{"kind":"disconnect"}"#),
             (Fault::Flood, r#"{"kind":"flood"}"#),
@@ -118,7 +131,16 @@ mod tests {
             assert_eq!(serde_json::to_string(&fault).unwrap(), json);
             assert_eq!(serde_json::from_str::<Fault>(json).unwrap(), fault);
         }
-        for bad in ["", "slow", "slow:x", "exception:256", "clamp", "hang_up:-1", "stuck:1", "fire"] {
+        for bad in [
+            "",
+            "slow",
+            "slow:x",
+            "exception:256",
+            "clamp",
+            "hang_up:-1",
+            "stuck:1",
+            "fire",
+        ] {
             assert!(bad.parse::<Fault>().is_err(), "{bad}");
         }
     }

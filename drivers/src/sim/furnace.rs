@@ -1,5 +1,5 @@
-//! The `furnace` model, a tube furnace with three zones. Each zone has a heater and a controller in the furnace's PLC, and warms the
-//! adjacent zones.
+//! The `furnace` model, a tube furnace with three zones. Each zone has a heater and a controller in
+//! the furnace's PLC, and warms the adjacent zones.
 //!
 //! All values have the least significant register first, as in many PLCs.
 //!
@@ -20,8 +20,8 @@
 //! | discrete:1 | bool | r | | heaters are on: enabled and the door closed |
 //! | discrete:2 | bool | r | | over-temperature: a zone above 1150 degC |
 //!
-//! The furnace starts cold, with setpoints of 20 degC, heaters enabled and a ramp of 5 K/s. Heating from 20 to 500 degC takes about two
-//! minutes.
+//! The furnace starts cold, with setpoints of 20 degC, heaters enabled and a ramp of 5 K/s. Heating
+//! from 20 to 500 degC takes about two minutes.
 
 use super::image::{Field, Image};
 use super::model::Model;
@@ -34,8 +34,16 @@ const fn f32_at(table: Table, address: u16) -> Field {
     Field::new(table, address, ValueType::F32).little()
 }
 
-const TEMPERATURE: [Field; 3] = [f32_at(Table::Input, 0), f32_at(Table::Input, 2), f32_at(Table::Input, 4)];
-const WORKING_SETPOINT: [Field; 3] = [f32_at(Table::Input, 6), f32_at(Table::Input, 8), f32_at(Table::Input, 10)];
+const TEMPERATURE: [Field; 3] = [
+    f32_at(Table::Input, 0),
+    f32_at(Table::Input, 2),
+    f32_at(Table::Input, 4),
+];
+const WORKING_SETPOINT: [Field; 3] = [
+    f32_at(Table::Input, 6),
+    f32_at(Table::Input, 8),
+    f32_at(Table::Input, 10),
+];
 const OUTPUT: [Field; 3] = [
     Field::new(Table::Input, 12, ValueType::U16).scaled(0.1),
     Field::new(Table::Input, 13, ValueType::U16).scaled(0.1),
@@ -45,7 +53,11 @@ const CABINET: Field = Field::new(Table::Input, 15, ValueType::I16).scaled(0.1);
 const HEATER_TIME: Field = Field::new(Table::Input, 16, ValueType::U32).little();
 const ENERGY: Field = Field::new(Table::Input, 20, ValueType::U64).little();
 const SERIAL: Field = Field::new(Table::Input, 30, ValueType::Text(20));
-const SETPOINT: [Field; 3] = [f32_at(Table::Holding, 0), f32_at(Table::Holding, 2), f32_at(Table::Holding, 4)];
+const SETPOINT: [Field; 3] = [
+    f32_at(Table::Holding, 0),
+    f32_at(Table::Holding, 2),
+    f32_at(Table::Holding, 4),
+];
 const RAMP: Field = Field::new(Table::Holding, 6, ValueType::U16).scaled(0.1);
 const HEATERS: Field = Field::bit(Table::Coil, 0);
 const OPEN_DOOR: Field = Field::bit(Table::Coil, 1);
@@ -99,7 +111,8 @@ impl Furnace {
             setpoint: AMBIENT,
             working: AMBIENT,
             output: 0.0,
-            // An error of 50 K gives full power. At that error, the integral term saturates in half a minute.
+            // An error of 50 K gives full power. At that error, the integral term saturates in half
+            // a minute.
             controller: PiController::new(0.02, 0.000_6, (0.0, 1.0)),
         };
         Self {
@@ -128,7 +141,11 @@ impl Furnace {
             let radiated = LOSS.1 * (kelvin(temperatures[i]).powi(4) - kelvin(AMBIENT).powi(4));
             let lost = (LOSS.0 * (temperatures[i] - AMBIENT) + radiated) * loss_factor;
             let neighbours = [i.checked_sub(1), (i < 2).then_some(i + 1)];
-            let gained: f64 = neighbours.into_iter().flatten().map(|n| COUPLING * (temperatures[n] - temperatures[i])).sum();
+            let gained: f64 = neighbours
+                .into_iter()
+                .flatten()
+                .map(|n| COUPLING * (temperatures[n] - temperatures[i]))
+                .sum();
             zone.temperature += (zone.output * POWER_MAX - lost + gained) / CAPACITY * dt;
             self.energy_j += zone.output * POWER_MAX * dt;
         }
@@ -164,17 +181,29 @@ impl Model for Furnace {
             .with(ENERGY, Value::U64(0));
         for (i, zone) in self.zones.iter().enumerate() {
             image = image.with(SETPOINT[i], Value::F64(zone.setpoint));
-            image =
-                [TEMPERATURE[i], WORKING_SETPOINT[i], OUTPUT[i]].into_iter().fold(image, |image, field| image.with(field, Value::F64(0.0)));
+            image = [TEMPERATURE[i], WORKING_SETPOINT[i], OUTPUT[i]]
+                .into_iter()
+                .fold(image, |image, field| image.with(field, Value::F64(0.0)));
         }
-        image = [DOOR_CLOSED, HEATERS_ON, OVER_TEMPERATURE].into_iter().fold(image, |image, bit| image.with(bit, Value::Bool(false)));
+        image = [DOOR_CLOSED, HEATERS_ON, OVER_TEMPERATURE]
+            .into_iter()
+            .fold(image, |image, bit| image.with(bit, Value::Bool(false)));
         self.publish(&mut image);
         image
     }
 
     fn apply_write(&mut self, image: &Image) -> Result<(), Exception> {
-        let within = |field, low, high| image.number(field).filter(|v| (low..=high).contains(v)).ok_or(Exception::IllegalDataValue);
-        let setpoints = [within(SETPOINT[0], 0.0, 1100.0)?, within(SETPOINT[1], 0.0, 1100.0)?, within(SETPOINT[2], 0.0, 1100.0)?];
+        let within = |field, low, high| {
+            image
+                .number(field)
+                .filter(|v| (low..=high).contains(v))
+                .ok_or(Exception::IllegalDataValue)
+        };
+        let setpoints = [
+            within(SETPOINT[0], 0.0, 1100.0)?,
+            within(SETPOINT[1], 0.0, 1100.0)?,
+            within(SETPOINT[2], 0.0, 1100.0)?,
+        ];
         self.ramp = within(RAMP, 0.1, 50.0)?;
         for (zone, setpoint) in self.zones.iter_mut().zip(setpoints) {
             zone.setpoint = setpoint;
@@ -200,7 +229,10 @@ impl Model for Furnace {
         image.put(ENERGY, Value::U64(self.energy_j as u64));
         image.put(DOOR_CLOSED, Value::Bool(!self.door_open));
         image.put(HEATERS_ON, Value::Bool(self.heaters_on()));
-        image.put(OVER_TEMPERATURE, Value::Bool(self.zones.iter().any(|zone| zone.temperature > 1150.0)));
+        image.put(
+            OVER_TEMPERATURE,
+            Value::Bool(self.zones.iter().any(|zone| zone.temperature > 1150.0)),
+        );
     }
 }
 

@@ -22,8 +22,15 @@ impl Field {
     /// Creates an unscaled field with the most significant register first.
     #[must_use]
     pub const fn new(table: Table, address: u16, value_type: ValueType) -> Self {
-        let layout = Layout { value_type, word_order: WordOrder::Big, scale: Scale::new(1.0, 0.0) };
-        Self { first: Register { table, address }, layout }
+        let layout = Layout {
+            value_type,
+            word_order: WordOrder::Big,
+            scale: Scale::new(1.0, 0.0),
+        };
+        Self {
+            first: Register { table, address },
+            layout,
+        }
     }
 
     /// Creates the field of a coil or discrete input.
@@ -47,7 +54,8 @@ impl Field {
     }
 }
 
-/// The four Modbus tables. Only addresses that were defined exist, unless the image was created with [`Image::full`].
+/// The four Modbus tables. Only addresses that were defined exist, unless the image was created
+/// with [`Image::full`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Image {
     bits: BTreeMap<(Table, u16), bool>,
@@ -62,23 +70,32 @@ impl Image {
         Self::default()
     }
 
-    /// Creates an image with all 65,536 addresses of each table, which are zero until written. Only written addresses use memory.
+    /// Creates an image with all 65,536 addresses of each table, which are zero until written. Only
+    /// written addresses use memory.
     #[must_use]
     pub fn full() -> Self {
-        Self { is_full: true, ..Self::default() }
+        Self {
+            is_full: true,
+            ..Self::default()
+        }
     }
 
     /// Defines a field and sets its value.
     #[must_use]
     pub fn with(mut self, field: Field, value: Value) -> Self {
         let count = usize::from(field.layout.value_type.cells());
-        let zeros = if field.first.table.is_bits() { RawData::Bits(vec![false; count]) } else { RawData::Words(vec![0; count]) };
+        let zeros = if field.first.table.is_bits() {
+            RawData::Bits(vec![false; count])
+        } else {
+            RawData::Words(vec![0; count])
+        };
         self.set(field.first, &zeros);
         self.put(field, value);
         self
     }
 
-    /// Sets a field. A number that does not fit leaves the registers unchanged, like an instrument at the end of its range.
+    /// Sets a field. A number that does not fit leaves the registers unchanged, like an instrument
+    /// at the end of its range.
     pub fn put(&mut self, field: Field, value: Value) {
         if let (true, Value::Bool(bit)) = (field.first.table.is_bits(), &value) {
             self.set(field.first, &RawData::Bits(vec![*bit]));
@@ -90,7 +107,9 @@ impl Image {
     /// Returns the value of a field, if the field exists and can be decoded.
     #[must_use]
     pub fn get(&self, field: Field) -> Option<Value> {
-        let data = self.read(field.first, field.layout.value_type.cells()).ok()?;
+        let data = self
+            .read(field.first, field.layout.value_type.cells())
+            .ok()?;
         field.layout.decode(&data, 0).ok()
     }
 
@@ -113,11 +132,24 @@ impl Image {
     pub fn read(&self, first: Register, count: u16) -> Result<RawData, Exception> {
         let addresses = addresses(first, usize::from(count))?;
         if first.table.is_bits() {
-            let bit = |address| self.bits.get(&(first.table, address)).copied().or(self.is_full.then_some(false));
+            let bit = |address| {
+                self.bits
+                    .get(&(first.table, address))
+                    .copied()
+                    .or(self.is_full.then_some(false))
+            };
             addresses.map(bit).collect::<Option<_>>().map(RawData::Bits)
         } else {
-            let word = |address| self.words.get(&(first.table, address)).copied().or(self.is_full.then_some(0));
-            addresses.map(word).collect::<Option<_>>().map(RawData::Words)
+            let word = |address| {
+                self.words
+                    .get(&(first.table, address))
+                    .copied()
+                    .or(self.is_full.then_some(0))
+            };
+            addresses
+                .map(word)
+                .collect::<Option<_>>()
+                .map(RawData::Words)
         }
         .ok_or(Exception::IllegalDataAddress)
     }
@@ -125,8 +157,8 @@ impl Image {
     /// Writes bits or registers. After an error, nothing is written.
     ///
     /// # Errors
-    /// Returns [`Exception::IllegalDataAddress`] if one of them does not exist, and [`Exception::IllegalDataValue`] if the data is of the
-    /// wrong kind for the table.
+    /// Returns [`Exception::IllegalDataAddress`] if one of them does not exist, and
+    /// [`Exception::IllegalDataValue`] if the data is of the wrong kind for the table.
     pub fn write(&mut self, first: Register, data: &RawData) -> Result<(), Exception> {
         let count = u16::try_from(data.len()).map_err(|_| Exception::IllegalDataAddress)?;
         if !data.fits(first.table) {
@@ -140,19 +172,34 @@ impl Image {
     /// Returns every stored bit or register of a table, with its address.
     pub(super) fn content(&self, table: Table) -> Vec<(u16, RawData)> {
         let address_in_table = move |(t, address): &(Table, u16)| (*t == table).then_some(*address);
-        let bits = self.bits.iter().filter_map(|(key, bit)| Some((address_in_table(key)?, RawData::Bits(vec![*bit]))));
-        let words = self.words.iter().filter_map(|(key, word)| Some((address_in_table(key)?, RawData::Words(vec![*word]))));
+        let bits = self
+            .bits
+            .iter()
+            .filter_map(|(key, bit)| Some((address_in_table(key)?, RawData::Bits(vec![*bit]))));
+        let words = self
+            .words
+            .iter()
+            .filter_map(|(key, word)| Some((address_in_table(key)?, RawData::Words(vec![*word]))));
         bits.chain(words).collect()
     }
 
-    /// Sets bits or registers, and creates those that do not exist. Data past the end of the table is ignored.
+    /// Sets bits or registers, and creates those that do not exist. Data past the end of the table
+    /// is ignored.
     pub(super) fn set(&mut self, first: Register, data: &RawData) {
         match data {
             RawData::Bits(bits) => {
-                self.bits.extend((first.address..=u16::MAX).zip(bits).map(|(address, bit)| ((first.table, address), *bit)));
+                self.bits.extend(
+                    (first.address..=u16::MAX)
+                        .zip(bits)
+                        .map(|(address, bit)| ((first.table, address), *bit)),
+                );
             }
             RawData::Words(words) => {
-                self.words.extend((first.address..=u16::MAX).zip(words).map(|(address, word)| ((first.table, address), *word)));
+                self.words.extend(
+                    (first.address..=u16::MAX)
+                        .zip(words)
+                        .map(|(address, word)| ((first.table, address), *word)),
+                );
             }
         }
     }
@@ -160,7 +207,11 @@ impl Image {
 
 fn addresses(first: Register, count: usize) -> Result<impl Iterator<Item = u16>, Exception> {
     let exceeds_address_space = usize::from(first.address) + count > usize::from(u16::MAX) + 1;
-    if exceeds_address_space { Err(Exception::IllegalDataAddress) } else { Ok((first.address..=u16::MAX).take(count)) }
+    if exceeds_address_space {
+        Err(Exception::IllegalDataAddress)
+    } else {
+        Ok((first.address..=u16::MAX).take(count))
+    }
 }
 
 #[cfg(test)]
@@ -173,7 +224,10 @@ mod tests {
     fn only_defined_addresses_exist() {
         let image = Image::new().with(TEMPERATURE, Value::F64(1.5));
         assert_eq!(image.number(TEMPERATURE), Some(1.5));
-        let at = |address| Register { table: Table::Input, address };
+        let at = |address| Register {
+            table: Table::Input,
+            address,
+        };
         assert!(image.read(at(10), 2).is_ok());
         assert_eq!(image.read(at(10), 3), Err(Exception::IllegalDataAddress));
         assert_eq!(image.read(at(9), 1), Err(Exception::IllegalDataAddress));
@@ -182,11 +236,24 @@ mod tests {
     #[test]
     fn full_image_ends_at_65535() {
         let mut image = Image::full();
-        let last = Register { table: Table::Holding, address: 65_535 };
+        let last = Register {
+            table: Table::Holding,
+            address: 65_535,
+        };
         assert!(image.write(last, &RawData::Words(vec![7])).is_ok());
         assert_eq!(image.read(last, 1), Ok(RawData::Words(vec![7])));
-        assert_eq!(image.write(last, &RawData::Words(vec![1, 2])), Err(Exception::IllegalDataAddress));
-        assert_eq!(image.write(last, &RawData::Bits(vec![true])), Err(Exception::IllegalDataValue));
-        assert_eq!(image.read(last, 1), Ok(RawData::Words(vec![7])), "a refused write changes nothing");
+        assert_eq!(
+            image.write(last, &RawData::Words(vec![1, 2])),
+            Err(Exception::IllegalDataAddress)
+        );
+        assert_eq!(
+            image.write(last, &RawData::Bits(vec![true])),
+            Err(Exception::IllegalDataValue)
+        );
+        assert_eq!(
+            image.read(last, 1),
+            Ok(RawData::Words(vec![7])),
+            "a refused write changes nothing"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! The interface of a device model, and the list of available models.
 //!
-//! A model does no I/O and reads no clock. It advances by the time that it is given, and interacts with the outside only through a register
-//! image.
+//! A model does no I/O and reads no clock. It advances by the time that it is given, and interacts
+//! with the outside only through a register image.
 
 use super::bank::Bank;
 use super::chiller::Chiller;
@@ -19,7 +19,8 @@ use labkeeper_model::site::Register;
 pub trait Model: Send {
     /// Returns an image with all of the device's addresses and their power-on values.
     fn image(&self) -> Image;
-    /// Applies the values that a client wrote to the image. After a refusal, the caller restores the image.
+    /// Applies the values that a client wrote to the image. After a refusal, the caller restores
+    /// the image.
     ///
     /// # Errors
     /// Returns the exception with which the device refuses the write.
@@ -28,7 +29,8 @@ pub trait Model: Send {
     fn step(&mut self, dt: f64);
     /// Writes the current state to the image.
     fn publish(&self, image: &mut Image);
-    /// Computes registers that change between two steps, at the time of a read. `None` means that the image is read instead.
+    /// Computes registers that change between two steps, at the time of a read. `None` means that
+    /// the image is read instead.
     fn read_at(&self, _now: Timestamp, _first: Register, _count: u16) -> Option<RawData> {
         None
     }
@@ -37,8 +39,8 @@ pub trait Model: Send {
 /// The valid values of a device's `simulate` key.
 pub const MODELS: &[&str] = &["bank", "chiller", "clock", "furnace", "plc", "vacuum"];
 
-/// Creates the model with this name, or `bank` if no name is given. `serial` distinguishes devices of the same model. Returns `None` for an
-/// unknown name.
+/// Creates the model with this name, or `bank` if no name is given. `serial` distinguishes devices
+/// of the same model. Returns `None` for an unknown name.
 #[must_use]
 pub fn model(name: Option<&str>, serial: &str) -> Option<Box<dyn Model>> {
     Some(match name.unwrap_or("bank") {
@@ -64,9 +66,21 @@ mod tests {
             assert_eq!(model.apply_write(&image), Ok(()), "{name}");
             let mut published = image.clone();
             model.publish(&mut published);
-            for table in [labkeeper_model::site::Table::Input, labkeeper_model::site::Table::Discrete] {
-                let addresses = |i: &Image| i.content(table).into_iter().map(|(address, _)| address).collect::<Vec<_>>();
-                assert_eq!(addresses(&published), addresses(&image), "{name} publishes addresses that its image does not define");
+            for table in [
+                labkeeper_model::site::Table::Input,
+                labkeeper_model::site::Table::Discrete,
+            ] {
+                let addresses = |i: &Image| {
+                    i.content(table)
+                        .into_iter()
+                        .map(|(address, _)| address)
+                        .collect::<Vec<_>>()
+                };
+                assert_eq!(
+                    addresses(&published),
+                    addresses(&image),
+                    "{name} publishes addresses that its image does not define"
+                );
             }
         }
         assert!(model(Some("teapot"), "SN-1").is_none());

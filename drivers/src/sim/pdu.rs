@@ -1,4 +1,5 @@
-//! The server-side codec for protocol data units: Modbus V1.1b3, sections 6.1 to 6.6, 6.11, 6.12, 6.16 and 7.
+//! The server-side codec for protocol data units: Modbus V1.1b3, sections 6.1 to 6.6, 6.11, 6.12,
+//! 6.16 and 7.
 //!
 //! Parsing never panics. Any input gives either a request or the exception to respond with.
 //!
@@ -16,9 +17,21 @@ const WRITE_WORDS_MAX: u16 = 123;
 /// A request from a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
-    Read { function: u8, first: Register, count: u16 },
-    Write { function: u8, first: Register, data: RawData },
-    Mask { first: Register, and: u16, or: u16 },
+    Read {
+        function: u8,
+        first: Register,
+        count: u16,
+    },
+    Write {
+        function: u8,
+        first: Register,
+        data: RawData,
+    },
+    Mask {
+        first: Register,
+        and: u16,
+        or: u16,
+    },
 }
 
 /// An exception response.
@@ -32,9 +45,15 @@ impl Request {
     /// Parses a protocol data unit.
     pub(super) fn parse(pdu: &[u8]) -> Result<Self, ExceptionResponse> {
         let Some((&function, body)) = pdu.split_first() else {
-            return Err(ExceptionResponse { function: 0, exception: Exception::IllegalFunction });
+            return Err(ExceptionResponse {
+                function: 0,
+                exception: Exception::IllegalFunction,
+            });
         };
-        let refused = |exception| ExceptionResponse { function, exception };
+        let refused = |exception| ExceptionResponse {
+            function,
+            exception,
+        };
         let table = match function {
             1 | 5 | 15 => Table::Coil,
             2 => Table::Discrete,
@@ -42,13 +61,22 @@ impl Request {
             4 => Table::Input,
             _ => return Err(refused(Exception::IllegalFunction)),
         };
-        let [a0, a1, b0, b1, rest @ ..] = body else { return Err(refused(Exception::IllegalDataValue)) };
-        let first = Register { table, address: u16::from_be_bytes([*a0, *a1]) };
+        let [a0, a1, b0, b1, rest @ ..] = body else {
+            return Err(refused(Exception::IllegalDataValue));
+        };
+        let first = Register {
+            table,
+            address: u16::from_be_bytes([*a0, *a1]),
+        };
         let second_field = u16::from_be_bytes([*b0, *b1]);
         match function {
             1..=4 => parse_read(function, first, second_field, rest),
             5 | 6 => parse_write_single(function, first, second_field, rest),
-            22 => rest.try_into().ok().map(|or| Self::Mask { first, and: second_field, or: u16::from_be_bytes(or) }),
+            22 => rest.try_into().ok().map(|or| Self::Mask {
+                first,
+                and: second_field,
+                or: u16::from_be_bytes(or),
+            }),
             _ => parse_write_multiple(function, first, second_field, rest),
         }
         .ok_or(refused(Exception::IllegalDataValue))
@@ -57,7 +85,11 @@ impl Request {
 
 fn parse_read(function: u8, first: Register, count: u16, rest: &[u8]) -> Option<Request> {
     let allowed = rest.is_empty() && (1..=read_count_max(first.table)).contains(&count);
-    allowed.then_some(Request::Read { function, first, count })
+    allowed.then_some(Request::Read {
+        function,
+        first,
+        count,
+    })
 }
 
 fn parse_write_single(function: u8, first: Register, value: u16, rest: &[u8]) -> Option<Request> {
@@ -68,29 +100,63 @@ fn parse_write_single(function: u8, first: Register, value: u16, rest: &[u8]) ->
         (5, _) => return None,
         _ => RawData::Words(vec![value]),
     };
-    Some(Request::Write { function, first, data })
+    Some(Request::Write {
+        function,
+        first,
+        data,
+    })
 }
 
 fn parse_write_multiple(function: u8, first: Register, count: u16, rest: &[u8]) -> Option<Request> {
     let (&byte_count, payload) = rest.split_first()?;
-    let expected_len = if first.table.is_bits() { usize::from(count).div_ceil(8) } else { usize::from(count) * 2 };
-    let count_max = if first.table.is_bits() { WRITE_BITS_MAX } else { WRITE_WORDS_MAX };
-    if payload.len() != expected_len || usize::from(byte_count) != expected_len || !(1..=count_max).contains(&count) {
+    let expected_len = if first.table.is_bits() {
+        usize::from(count).div_ceil(8)
+    } else {
+        usize::from(count) * 2
+    };
+    let count_max = if first.table.is_bits() {
+        WRITE_BITS_MAX
+    } else {
+        WRITE_WORDS_MAX
+    };
+    if payload.len() != expected_len
+        || usize::from(byte_count) != expected_len
+        || !(1..=count_max).contains(&count)
+    {
         return None;
     }
     let data = if first.table.is_bits() {
-        RawData::Bits((0..usize::from(count)).map(|i| payload[i / 8] >> (i % 8) & 1 == 1).collect())
+        RawData::Bits(
+            (0..usize::from(count))
+                .map(|i| payload[i / 8] >> (i % 8) & 1 == 1)
+                .collect(),
+        )
     } else {
-        RawData::Words(payload.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]])).collect())
+        RawData::Words(
+            payload
+                .chunks_exact(2)
+                .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
+                .collect(),
+        )
     };
-    Some(Request::Write { function, first, data })
+    Some(Request::Write {
+        function,
+        first,
+        data,
+    })
 }
 
-/// Encodes the response to a read. The data must be within the limit of a request, so that its byte count fits into one byte.
+/// Encodes the response to a read. The data must be within the limit of a request, so that its byte
+/// count fits into one byte.
 pub(super) fn read_response(function: u8, data: &RawData) -> Vec<u8> {
     let payload: Vec<u8> = match data {
         RawData::Bits(bits) => {
-            let pack = |chunk: &[bool]| chunk.iter().enumerate().fold(0u8, |byte, (i, bit)| byte | u8::from(*bit) << i);
+            let pack = |chunk: &[bool]| {
+                chunk
+                    .iter()
+                    .enumerate()
+                    .fold(0u8, |byte, (i, bit)| byte | u8::from(*bit) << i)
+            };
             bits.chunks(8).map(pack).collect()
         }
         RawData::Words(words) => words.iter().flat_map(|word| word.to_be_bytes()).collect(),
@@ -100,7 +166,8 @@ pub(super) fn read_response(function: u8, data: &RawData) -> Vec<u8> {
     pdu
 }
 
-/// Encodes the response to a write: the value for a single write, and the count for a multiple write.
+/// Encodes the response to a write: the value for a single write, and the count for a multiple
+/// write.
 pub(super) fn write_response(function: u8, first: Register, data: &RawData) -> Vec<u8> {
     let second_field = match (function, data) {
         (5, RawData::Bits(bits)) if bits.first() == Some(&true) => 0xff00,
@@ -127,22 +194,68 @@ mod tests {
     fn examples_from_the_specification_are_handled() {
         // 6.1: read 19 coils from address 19; the bits of the response are CD 6B 05.
         let read = Request::parse(&[1, 0, 0x13, 0, 0x13]).unwrap();
-        let first = Register { table: Table::Coil, address: 0x13 };
-        assert_eq!(read, Request::Read { function: 1, first, count: 0x13 });
-        let bits = [1, 0, 1, 1, 0, 0, 1, 1, 1, 1, 0, 1, 0, 1, 1, 0, 1, 0, 1].map(|bit| bit == 1).to_vec();
-        assert_eq!(read_response(1, &RawData::Bits(bits)), [1, 3, 0xcd, 0x6b, 0x05]);
-        // 6.3: read 3 holding registers from 107; 6.6: write 3 to register 1; 6.12: write 000A and 0102 from register 1.
-        assert_eq!(read_response(3, &RawData::Words(vec![0x022b, 0, 0x64])), [3, 6, 2, 0x2b, 0, 0, 0, 0x64]);
-        let register_1 = Register { table: Table::Holding, address: 1 };
+        let first = Register {
+            table: Table::Coil,
+            address: 0x13,
+        };
+        assert_eq!(
+            read,
+            Request::Read {
+                function: 1,
+                first,
+                count: 0x13
+            }
+        );
+        let bits = [1, 0, 1, 1, 0, 0, 1, 1, 1, 1, 0, 1, 0, 1, 1, 0, 1, 0, 1]
+            .map(|bit| bit == 1)
+            .to_vec();
+        assert_eq!(
+            read_response(1, &RawData::Bits(bits)),
+            [1, 3, 0xcd, 0x6b, 0x05]
+        );
+        // 6.3: read 3 holding registers from 107; 6.6: write 3 to register 1; 6.12: write 000A and
+        // 0102 from register 1.
+        assert_eq!(
+            read_response(3, &RawData::Words(vec![0x022b, 0, 0x64])),
+            [3, 6, 2, 0x2b, 0, 0, 0, 0x64]
+        );
+        let register_1 = Register {
+            table: Table::Holding,
+            address: 1,
+        };
         let write = Request::parse(&[6, 0, 1, 0, 3]).unwrap();
-        assert_eq!(write, Request::Write { function: 6, first: register_1, data: RawData::Words(vec![3]) });
+        assert_eq!(
+            write,
+            Request::Write {
+                function: 6,
+                first: register_1,
+                data: RawData::Words(vec![3])
+            }
+        );
         let several = Request::parse(&[16, 0, 1, 0, 2, 4, 0, 0x0a, 1, 2]).unwrap();
-        assert_eq!(several, Request::Write { function: 16, first: register_1, data: RawData::Words(vec![0x0a, 0x0102]) });
-        assert_eq!(write_response(16, register_1, &RawData::Words(vec![0x0a, 0x0102])), [16, 0, 1, 0, 2]);
+        assert_eq!(
+            several,
+            Request::Write {
+                function: 16,
+                first: register_1,
+                data: RawData::Words(vec![0x0a, 0x0102])
+            }
+        );
+        assert_eq!(
+            write_response(16, register_1, &RawData::Words(vec![0x0a, 0x0102])),
+            [16, 0, 1, 0, 2]
+        );
         // 6.11: write ten coils from address 19: CD 01.
         let coils = Request::parse(&[15, 0, 0x13, 0, 10, 2, 0xcd, 1]).unwrap();
         let bits = [1, 0, 1, 1, 0, 0, 1, 1, 1, 0].map(|bit| bit == 1).to_vec();
-        assert_eq!(coils, Request::Write { function: 15, first, data: RawData::Bits(bits) });
+        assert_eq!(
+            coils,
+            Request::Write {
+                function: 15,
+                first,
+                data: RawData::Bits(bits)
+            }
+        );
     }
 
     #[test]

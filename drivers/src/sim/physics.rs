@@ -1,10 +1,11 @@
-//! Numerical building blocks for the models: time steps, a first-order lag and a PI controller. Does no I/O.
+//! Numerical building blocks for the models: time steps, a first-order lag and a PI controller.
+//! Does no I/O.
 
-/// The longest integration step in seconds. The fastest process in any model is a lag on the scale of seconds, so a step of 0.05 s keeps
-/// the error of one step near a thousandth.
+/// The longest integration step in seconds. The fastest process in any model is a lag on the scale
+/// of seconds, so a step of 0.05 s keeps the error of one step near a thousandth.
 const STEP_S_MAX: f64 = 0.05;
-/// The longest time that one call simulates, in seconds. After a laptop has slept, the plant continues without catching up. At 0.05 s for
-/// each step, this is 1,200 steps.
+/// The longest time that one call simulates, in seconds. After a laptop has slept, the plant
+/// continues without catching up. At 0.05 s for each step, this is 1,200 steps.
 const CALL_S_MAX: f64 = 60.0;
 
 /// Divides `dt` seconds into equal steps that are short enough to integrate.
@@ -14,13 +15,14 @@ pub(super) fn steps(dt: f64) -> impl Iterator<Item = f64> {
     std::iter::repeat_n(dt / count, count as usize)
 }
 
-/// Applies a first-order lag: moves `current` towards `target` for `dt` seconds, with a time constant of `tau` seconds. It is exact for any
-/// `dt`, so it cannot overshoot or oscillate.
+/// Applies a first-order lag: moves `current` towards `target` for `dt` seconds, with a time
+/// constant of `tau` seconds. It is exact for any `dt`, so it cannot overshoot or oscillate.
 pub(super) fn approach(current: f64, target: f64, dt: f64, tau: f64) -> f64 {
     target + (current - target) * (-dt / tau).exp()
 }
 
-/// A proportional-integral controller with anti-windup: the integral stops while the output is saturated.
+/// A proportional-integral controller with anti-windup: the integral stops while the output is
+/// saturated.
 #[derive(Clone, Debug)]
 pub(super) struct PiController {
     /// Output per unit of error.
@@ -34,7 +36,12 @@ pub(super) struct PiController {
 
 impl PiController {
     pub(super) const fn new(gain: f64, integral_gain: f64, range: (f64, f64)) -> Self {
-        Self { gain, integral_gain, range, integral: 0.0 }
+        Self {
+            gain,
+            integral_gain,
+            range,
+            integral: 0.0,
+        }
     }
 
     /// Returns the output for an error that lasts `dt` seconds.
@@ -44,7 +51,10 @@ impl PiController {
         let integral = self.integral + self.integral_gain * error * dt;
         let unclamped = proportional + integral;
         // While the output is saturated, the integral may only move away from the limit.
-        if (low..=high).contains(&unclamped) || (unclamped > high && error < 0.0) || (unclamped < low && error > 0.0) {
+        if (low..=high).contains(&unclamped)
+            || (unclamped > high && error < 0.0)
+            || (unclamped < low && error > 0.0)
+        {
             self.integral = integral;
         }
         unclamped.clamp(low, high)
@@ -82,6 +92,9 @@ mod tests {
             assert_eq!(pi.step(100.0, 0.05), 1.0);
         }
         let recovery_steps = (0..100).take_while(|_| pi.step(-1.0, 0.05) > 0.0).count();
-        assert!(recovery_steps <= 25, "the controller took {recovery_steps} steps to leave saturation");
+        assert!(
+            recovery_steps <= 25,
+            "the controller took {recovery_steps} steps to leave saturation"
+        );
     }
 }

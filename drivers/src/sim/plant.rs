@@ -52,15 +52,24 @@ pub struct PlantOptions {
     pub fence: FenceMode,
     /// How single-connection devices treat a second connection.
     pub second_connection: SecondConnection,
-    /// A period that the Modbus devices run through before they are served. Without it, they start in their power-on state.
+    /// A period that the Modbus devices run through before they are served. Without it, they start
+    /// in their power-on state.
     pub warm_up: Option<WarmUp>,
 }
 
 impl Default for PlantOptions {
-    /// Uses the configured addresses, no log file and enforced fences. Ten steps a second look smooth in a trend.
+    /// Uses the configured addresses, no log file and enforced fences. Ten steps a second look
+    /// smooth in a trend.
     fn default() -> Self {
         let (fence, second_connection) = (FenceMode::default(), SecondConnection::default());
-        Self { write_log: None, tick: Duration::from_millis(100), bind: Bind::Configured, fence, second_connection, warm_up: None }
+        Self {
+            write_log: None,
+            tick: Duration::from_millis(100),
+            bind: Bind::Configured,
+            fence,
+            second_connection,
+            warm_up: None,
+        }
     }
 }
 
@@ -74,10 +83,19 @@ pub enum PlantError {
     #[error("{device}: unknown quirk {quirk:?}; the quirks are {QUIRKS}")]
     UnknownQuirk { device: Name, quirk: String },
     /// Two devices have the same address and unit, but different models.
-    #[error("{device} and {other} are both unit {unit} at {address}, but simulate different models")]
-    SameUnit { device: Name, other: Name, unit: u8, address: String },
+    #[error(
+        "{device} and {other} are both unit {unit} at {address}, but simulate different models"
+    )]
+    SameUnit {
+        device: Name,
+        other: Name,
+        unit: u8,
+        address: String,
+    },
     /// A line instrument is configured with a model or a quirk.
-    #[error("{0}: `simulate` and `quirk` are for Modbus devices; a simulated instrument is defined by its tags")]
+    #[error(
+        "{0}: `simulate` and `quirk` are for Modbus devices; a simulated instrument is defined by its tags"
+    )]
     NoModel(Name),
     /// A server cannot listen at its address.
     #[error("cannot listen at {address}: {source}")]
@@ -87,7 +105,8 @@ pub enum PlantError {
     WriteLog(io::Error),
 }
 
-/// A running plant. Dropping it also stops it, but only [`Plant::stop`] waits until its ports are free.
+/// A running plant. Dropping it also stops it, but only [`Plant::stop`] waits until its ports are
+/// free.
 pub struct Plant {
     devices: BTreeMap<Name, Arc<Mutex<Device>>>,
     instruments: BTreeMap<Name, Arc<Mutex<Instrument>>>,
@@ -101,12 +120,17 @@ pub struct Plant {
 }
 
 impl Plant {
-    /// Starts the devices. Devices with the same address share a server. Those that also have the same unit are simulated as one device.
+    /// Starts the devices. Devices with the same address share a server. Those that also have the
+    /// same unit are simulated as one device.
     ///
     /// # Errors
     /// Returns a [`PlantError`]. Nothing is left running then.
-    pub async fn start(devices: &BTreeMap<Name, DeviceSpec>, options: PlantOptions) -> Result<Self, PlantError> {
-        let log = Arc::new(WriteLog::open(options.write_log.as_deref()).map_err(PlantError::WriteLog)?);
+    pub async fn start(
+        devices: &BTreeMap<Name, DeviceSpec>,
+        options: PlantOptions,
+    ) -> Result<Self, PlantError> {
+        let log =
+            Arc::new(WriteLog::open(options.write_log.as_deref()).map_err(PlantError::WriteLog)?);
         let mut plant = Self {
             devices: BTreeMap::new(),
             instruments: BTreeMap::new(),
@@ -119,29 +143,55 @@ impl Plant {
         };
         let mut servers: BTreeMap<&str, ModbusUnits> = BTreeMap::new();
         for (name, spec) in devices.iter().filter(|(_, spec)| spec.driver.is_modbus()) {
-            let units = servers.entry(&spec.address).or_insert_with(|| ModbusUnits::new(Arc::clone(&log), Framing::of(spec.driver)));
+            let units = servers
+                .entry(&spec.address)
+                .or_insert_with(|| ModbusUnits::new(Arc::clone(&log), Framing::of(spec.driver)));
             let device = units.add(spec.unit_id, Device::new(name, spec, options.fence)?);
             let other = device.lock().name.clone();
             if devices[&other].simulate != spec.simulate {
-                return Err(PlantError::SameUnit { device: name.clone(), other, unit: spec.unit_id, address: spec.address.clone() });
+                return Err(PlantError::SameUnit {
+                    device: name.clone(),
+                    other,
+                    unit: spec.unit_id,
+                    address: spec.address.clone(),
+                });
             }
             if let Some(warm_up) = options.warm_up.filter(|_| other == *name) {
-                plant.warm_up_series.extend(warm_up.run(name, spec, &mut device.lock()));
+                plant
+                    .warm_up_series
+                    .extend(warm_up.run(name, spec, &mut device.lock()));
             }
-            device.lock().apply_quirks(name, &spec.quirks, SystemClock.now())?;
+            device
+                .lock()
+                .apply_quirks(name, &spec.quirks, SystemClock.now())?;
             plant.devices.insert(name.clone(), device);
         }
-        let racks = plant.create_instruments(devices)?.into_iter().map(|(address, rack)| (address, ServerBackend::Line(rack)));
-        let servers: Vec<_> = servers.into_iter().map(|(address, units)| (address, ServerBackend::Modbus(units))).chain(racks).collect();
+        let racks = plant
+            .create_instruments(devices)?
+            .into_iter()
+            .map(|(address, rack)| (address, ServerBackend::Line(rack)));
+        let servers: Vec<_> = servers
+            .into_iter()
+            .map(|(address, units)| (address, ServerBackend::Modbus(units)))
+            .chain(racks)
+            .collect();
         for (address, backend) in servers {
             let listener = listen(address, options.bind).await?;
-            let local = listener.local_addr().map_err(|source| PlantError::Listen { address: address.to_owned(), source })?;
+            let local = listener.local_addr().map_err(|source| PlantError::Listen {
+                address: address.to_owned(),
+                source,
+            })?;
             let devices_at_address = devices.iter().filter(|(_, spec)| spec.address == address);
-            let single_connection_device = devices_at_address.clone().find(|(_, spec)| spec.fencing == Fencing::SingleConnection);
-            plant.addresses.extend(devices_at_address.map(|(name, _)| (name.clone(), local)));
+            let single_connection_device = devices_at_address
+                .clone()
+                .find(|(_, spec)| spec.fencing == Fencing::SingleConnection);
+            plant
+                .addresses
+                .extend(devices_at_address.map(|(name, _)| (name.clone(), local)));
             let server = Server {
                 backend: Arc::new(backend),
-                single_connection: single_connection_device.map(|(name, _)| (name.to_string(), options.second_connection)),
+                single_connection: single_connection_device
+                    .map(|(name, _)| (name.to_string(), options.second_connection)),
                 log: Arc::clone(&log),
                 faults: plant.faults.subscribe(),
                 cancel: plant.cancel.clone(),
@@ -149,23 +199,46 @@ impl Plant {
             };
             plant.tasks.spawn(server.serve(listener));
         }
-        let distinct_devices =
-            plant.devices.iter().filter(|(name, device)| device.lock().name == **name).map(|(_, device)| Arc::clone(device)).collect();
-        plant.tasks.spawn(plant.cancel.clone().run_until_cancelled_owned(advance(distinct_devices, options.tick)));
+        let distinct_devices = plant
+            .devices
+            .iter()
+            .filter(|(name, device)| device.lock().name == **name)
+            .map(|(_, device)| Arc::clone(device))
+            .collect();
+        plant.tasks.spawn(
+            plant
+                .cancel
+                .clone()
+                .run_until_cancelled_owned(advance(distinct_devices, options.tick)),
+        );
         Ok(plant)
     }
 
     /// Creates the line instruments, grouped by address.
-    fn create_instruments<'a>(&mut self, devices: &'a BTreeMap<Name, DeviceSpec>) -> Result<BTreeMap<&'a str, Rack>, PlantError> {
+    fn create_instruments<'a>(
+        &mut self,
+        devices: &'a BTreeMap<Name, DeviceSpec>,
+    ) -> Result<BTreeMap<&'a str, Rack>, PlantError> {
         let mut racks = BTreeMap::new();
-        for (name, spec) in devices.iter().filter(|(_, spec)| matches!(spec.driver, DriverKind::Scpi | DriverKind::Line)) {
+        for (name, spec) in devices
+            .iter()
+            .filter(|(_, spec)| matches!(spec.driver, DriverKind::Scpi | DriverKind::Line))
+        {
             if spec.simulate.is_some() || !spec.quirks.is_empty() {
                 return Err(PlantError::NoModel(name.clone()));
             }
             let instrument = Arc::new(Mutex::new(Instrument::new(name, spec)));
-            self.instruments.insert(name.clone(), Arc::clone(&instrument));
-            let empty = || Rack { instruments: vec![], log: Arc::clone(&self.log) };
-            racks.entry(spec.address.as_str()).or_insert_with(empty).instruments.push(instrument);
+            self.instruments
+                .insert(name.clone(), Arc::clone(&instrument));
+            let empty = || Rack {
+                instruments: vec![],
+                log: Arc::clone(&self.log),
+            };
+            racks
+                .entry(spec.address.as_str())
+                .or_insert_with(empty)
+                .instruments
+                .push(instrument);
         }
         Ok(racks)
     }
@@ -187,13 +260,16 @@ impl Plant {
         self.addresses.keys()
     }
 
-    /// Sets the fault of a device, or clears it with `None`. Returns `false` if there is no such device.
+    /// Sets the fault of a device, or clears it with `None`. Returns `false` if there is no such
+    /// device.
     pub fn inject(&self, device: &str, fault: Option<Fault>) -> bool {
         if let Some(instrument) = self.instruments.get(device) {
             instrument.lock().fault = fault;
             return true;
         }
-        let Some(device) = self.devices.get(device) else { return false };
+        let Some(device) = self.devices.get(device) else {
+            return false;
+        };
         device.lock().inject(fault, SystemClock.now());
         self.faults.send_replace(());
         true
@@ -202,13 +278,18 @@ impl Plant {
     /// Returns the active fault of a device.
     #[must_use]
     pub fn fault(&self, device: &str) -> Option<Fault> {
-        self.instruments.get(device).map_or_else(|| self.devices.get(device)?.lock().fault(), |instrument| instrument.lock().fault)
+        self.instruments.get(device).map_or_else(
+            || self.devices.get(device)?.lock().fault(),
+            |instrument| instrument.lock().fault,
+        )
     }
 
     /// Returns the number of read requests that a Modbus device has received.
     #[must_use]
     pub fn reads(&self, device: &str) -> u64 {
-        self.devices.get(device).map_or(0, |device| device.lock().reads)
+        self.devices
+            .get(device)
+            .map_or(0, |device| device.lock().reads)
     }
 
     /// Returns the last 100,000 received writes, oldest first.
@@ -223,19 +304,28 @@ impl Plant {
         self.log.connections()
     }
 
-    /// Returns the actual content of a device, regardless of any fault. Returns `None` if the device or an address does not exist.
+    /// Returns the actual content of a device, regardless of any fault. Returns `None` if the
+    /// device or an address does not exist.
     #[must_use]
     pub fn peek(&self, device: &str, first: Register, count: u16) -> Option<RawData> {
-        self.devices.get(device)?.lock().peek(SystemClock.now(), first, count)
+        self.devices
+            .get(device)?
+            .lock()
+            .peek(SystemClock.now(), first, count)
     }
 
-    /// Changes coils or holding registers directly, as an operator at the device's panel would. The change is not logged.
+    /// Changes coils or holding registers directly, as an operator at the device's panel would. The
+    /// change is not logged.
     ///
     /// # Errors
-    /// Returns the exception with which the device refuses the change, or [`Exception::GatewayTargetFailedToRespond`] if there is no such
-    /// device.
+    /// Returns the exception with which the device refuses the change, or
+    /// [`Exception::GatewayTargetFailedToRespond`] if there is no such device.
     pub fn poke(&self, device: &str, first: Register, data: &RawData) -> Result<(), Exception> {
-        self.devices.get(device).ok_or(Exception::GatewayTargetFailedToRespond)?.lock().write(first, data)
+        self.devices
+            .get(device)
+            .ok_or(Exception::GatewayTargetFailedToRespond)?
+            .lock()
+            .write(first, data)
     }
 
     /// Stops the devices and waits until their connections and ports are closed.
@@ -257,11 +347,14 @@ async fn listen(address: &str, bind: Bind) -> Result<TcpListener, PlantError> {
         Bind::Configured => TcpListener::bind(address).await,
         Bind::Loopback => TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await,
     };
-    bound.map_err(|source| PlantError::Listen { address: address.to_owned(), source })
+    bound.map_err(|source| PlantError::Listen {
+        address: address.to_owned(),
+        source,
+    })
 }
 
-/// Advances all devices at each tick. After the host was paused, missed ticks are skipped, and the models limit the time that they simulate
-/// in one step.
+/// Advances all devices at each tick. After the host was paused, missed ticks are skipped, and the
+/// models limit the time that they simulate in one step.
 async fn advance(devices: Vec<Arc<Mutex<Device>>>, tick: Duration) {
     // An interval of zero would panic. One millisecond is finer than any model needs.
     let mut ticks = tokio::time::interval(tick.max(Duration::from_millis(1)));

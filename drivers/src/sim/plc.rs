@@ -1,4 +1,5 @@
-//! The `plc` model: a PLC with counters that show whether a command was executed once, twice or not at all.
+//! The `plc` model: a PLC with counters that show whether a command was executed once, twice or not
+//! at all.
 //!
 //! All values have the most significant register first.
 //!
@@ -22,7 +23,10 @@ use labkeeper_model::site::{Table, ValueType};
 const STEPS: Field = Field::new(Table::Input, 0, ValueType::U32);
 const WRITES: Field = Field::new(Table::Input, 2, ValueType::U32);
 const RUNNING_TIME: Field = Field::new(Table::Input, 4, ValueType::U32);
-const SETPOINTS: [Field; 2] = [Field::new(Table::Holding, 0, ValueType::F32), Field::new(Table::Holding, 2, ValueType::F32)];
+const SETPOINTS: [Field; 2] = [
+    Field::new(Table::Holding, 0, ValueType::F32),
+    Field::new(Table::Holding, 2, ValueType::F32),
+];
 const STEP: Field = Field::bit(Table::Coil, 0);
 const OUTPUT: Field = Field::bit(Table::Coil, 1);
 const OUTPUT_READBACK: Field = Field::bit(Table::Discrete, 0);
@@ -38,15 +42,28 @@ pub struct Plc {
 
 impl Model for Plc {
     fn image(&self) -> Image {
-        let with_counters = [STEPS, WRITES, RUNNING_TIME].into_iter().fold(Image::new(), |image, field| image.with(field, Value::U64(0)));
-        let with_setpoints = SETPOINTS.into_iter().fold(with_counters, |image, field| image.with(field, Value::F64(0.0)));
-        let mut image = [STEP, OUTPUT, OUTPUT_READBACK].into_iter().fold(with_setpoints, |image, bit| image.with(bit, Value::Bool(false)));
+        let with_counters = [STEPS, WRITES, RUNNING_TIME]
+            .into_iter()
+            .fold(Image::new(), |image, field| {
+                image.with(field, Value::U64(0))
+            });
+        let with_setpoints = SETPOINTS.into_iter().fold(with_counters, |image, field| {
+            image.with(field, Value::F64(0.0))
+        });
+        let mut image = [STEP, OUTPUT, OUTPUT_READBACK]
+            .into_iter()
+            .fold(with_setpoints, |image, bit| {
+                image.with(bit, Value::Bool(false))
+            });
         self.publish(&mut image);
         image
     }
 
     fn apply_write(&mut self, image: &Image) -> Result<(), Exception> {
-        if SETPOINTS.into_iter().any(|field| image.number(field).is_none()) {
+        if SETPOINTS
+            .into_iter()
+            .any(|field| image.number(field).is_none())
+        {
             return Err(Exception::IllegalDataValue);
         }
         self.writes = self.writes.wrapping_add(1);
@@ -72,7 +89,12 @@ impl Model for Plc {
 mod tests {
     use super::*;
 
-    fn write(plc: &mut Plc, image: &mut Image, field: Field, value: Value) -> Result<(), Exception> {
+    fn write(
+        plc: &mut Plc,
+        image: &mut Image,
+        field: Field,
+        value: Value,
+    ) -> Result<(), Exception> {
         image.put(field, value);
         plc.apply_write(image)?;
         plc.publish(image);
@@ -88,13 +110,23 @@ mod tests {
         }
         write(&mut plc, &mut image, STEP, Value::Bool(false)).unwrap();
         write(&mut plc, &mut image, SETPOINTS[0], Value::F64(1.5)).unwrap();
-        assert_eq!((image.number(STEPS), image.number(WRITES), image.number(SETPOINTS[0])), (Some(3.0), Some(5.0), Some(1.5)));
+        assert_eq!(
+            (
+                image.number(STEPS),
+                image.number(WRITES),
+                image.number(SETPOINTS[0])
+            ),
+            (Some(3.0), Some(5.0), Some(1.5))
+        );
     }
 
     #[test]
     fn nan_is_refused_and_not_counted() {
         let (mut plc, mut image) = (Plc::default(), Plc::default().image());
-        image.set(SETPOINTS[1].first, &crate::modbus::RawData::Words(vec![0x7fc0, 0]));
+        image.set(
+            SETPOINTS[1].first,
+            &crate::modbus::RawData::Words(vec![0x7fc0, 0]),
+        );
         assert_eq!(plc.apply_write(&image), Err(Exception::IllegalDataValue));
         assert_eq!(plc.writes, 0);
     }

@@ -1,4 +1,5 @@
-//! Permanent deviations of a simulated Modbus device from the standard. They are set with `quirk` in the site file.
+//! Permanent deviations of a simulated Modbus device from the standard. They are set with `quirk`
+//! in the site file.
 //!
 //! | quirk | the device |
 //! |---|---|
@@ -48,7 +49,11 @@ impl Quirks {
     /// Adds a quirk. Returns `None` if it is unknown or invalid.
     pub(super) fn add(&mut self, quirk: &str) -> Option<()> {
         let quirk = quirk.strip_suffix("ms").unwrap_or(quirk);
-        let parse_millis = |ms: &str| ms.parse::<u32>().ok().map(|ms| Duration::from_millis(ms.into()));
+        let parse_millis = |ms: &str| {
+            ms.parse::<u32>()
+                .ok()
+                .map(|ms| Duration::from_millis(ms.into()))
+        };
         match quirk.split_once(':').unwrap_or((quirk, "")) {
             ("registers_max", max) => self.registers_max = Some(max.parse().ok()?),
             ("bits_max", max) => self.bits_max = Some(max.parse().ok()?),
@@ -83,17 +88,34 @@ impl Quirks {
                 return None;
             }
         };
-        Some(if self.is_mute { Fault::NoAnswer } else { Fault::Exception { code: exception.code() } })
+        Some(if self.is_mute {
+            Fault::NoAnswer
+        } else {
+            Fault::Exception {
+                code: exception.code(),
+            }
+        })
     }
 
     fn read_exception(&self, first: Register, count: u16) -> Option<Exception> {
-        let max = if first.table.is_bits() { self.bits_max } else { self.registers_max };
+        let max = if first.table.is_bits() {
+            self.bits_max
+        } else {
+            self.registers_max
+        };
         if max.is_some_and(|max| count > max) {
             return Some(Exception::IllegalDataValue);
         }
         let is_requested = |register: &Register| {
-            register.table == first.table && register.address.checked_sub(first.address).is_some_and(|offset| offset < count)
+            register.table == first.table
+                && register
+                    .address
+                    .checked_sub(first.address)
+                    .is_some_and(|offset| offset < count)
         };
-        self.missing.iter().any(is_requested).then_some(Exception::IllegalDataAddress)
+        self.missing
+            .iter()
+            .any(is_requested)
+            .then_some(Exception::IllegalDataAddress)
     }
 }

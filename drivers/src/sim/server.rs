@@ -18,15 +18,19 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The maximum number of connections to one server. A site has at most seven nodes, and each opens one. The rest are for users' tools.
-/// Further connections are closed immediately, as on a device with few sockets.
+/// The maximum number of connections to one server. A site has at most seven nodes, and each opens
+/// one. The rest are for users' tools. Further connections are closed immediately, as on a device
+/// with few sockets.
 const CONNECTIONS_MAX: usize = 64;
-/// The delay after a failed accept. When file descriptors run out, ten attempts a second are enough and cost nothing.
+/// The delay after a failed accept. When file descriptors run out, ten attempts a second are enough
+/// and cost nothing.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The bytes that the `garbage` fault sends. Their protocol field is 0xBEEF and their length field is 51,966, so they cannot be a frame.
+/// The bytes that the `garbage` fault sends. Their protocol field is 0xBEEF and their length field
+/// is 51,966, so they cannot be a frame.
 const GARBAGE: &[u8] = b"\xDE\xAD\xBE\xEF\xCA\xFE\xBA\xBE\x00\xFF\x55\xAA";
 
-/// The chunk size and the interval of the `flood` fault. That is 4 MB a second, more than any client of such a device can use.
+/// The chunk size and the interval of the `flood` fault. That is 4 MB a second, more than any
+/// client of such a device can use.
 const FLOOD: (usize, Duration) = (4_096, Duration::from_millis(1));
 
 /// How a single-connection device treats a second connection.
@@ -48,7 +52,8 @@ pub(super) enum ServerBackend {
 /// The server for the devices at one address.
 pub(super) struct Server {
     pub(super) backend: Arc<ServerBackend>,
-    /// If a device at this address serves only one connection: its name, and how it treats a second one.
+    /// If a device at this address serves only one connection: its name, and how it treats a second
+    /// one.
     pub(super) single_connection: Option<(String, SecondConnection)>,
     pub(super) log: Arc<WriteLog>,
     /// Notified when a fault is set or cleared.
@@ -72,13 +77,16 @@ impl Server {
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    // File descriptors ran out, or the peer has already disconnected. Both are temporary, so retry after a pause.
+                    // File descriptors ran out, or the peer has already disconnected. Both are
+                    // temporary, so retry after a pause.
                     tracing::warn!(%error, "the plant cannot accept a connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
             };
-            let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else { continue };
+            let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
+                continue;
+            };
             if let Some((device, _)) = &self.single_connection {
                 self.log.record_connection(ConnectionRecord {
                     time_unix_ns: SystemClock.now().0,
@@ -86,14 +94,18 @@ impl Server {
                     device: device.clone(),
                 });
             }
-            match (self.single_connection.as_ref().map(|(_, second)| second), newest.take_if(|first| !first.task.is_finished())) {
+            match (
+                self.single_connection.as_ref().map(|(_, second)| second),
+                newest.take_if(|first| !first.task.is_finished()),
+            ) {
                 (Some(SecondConnection::IsRefused), Some(first)) => {
                     newest = Some(first);
                     continue;
                 }
                 (Some(SecondConnection::ReplacesFirst), Some(first)) => {
                     first.cancel.cancel();
-                    // Wait until it has ended, so that it cannot apply anything after the new connection starts.
+                    // Wait until it has ended, so that it cannot apply anything after the new
+                    // connection starts.
                     drop(first.task.await);
                 }
                 _ => {}
@@ -102,15 +114,28 @@ impl Server {
         }
     }
 
-    fn start(&self, stream: TcpStream, peer: SocketAddr, slot: OwnedSemaphorePermit) -> ConnectionTask {
+    fn start(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        slot: OwnedSemaphorePermit,
+    ) -> ConnectionTask {
         let backend = Arc::clone(&self.backend);
         let faults = self.faults.clone();
         let cancel = self.cancel.child_token();
         let cancelled = cancel.clone();
         let task = self.tasks.spawn(async move {
             let ended = match &*backend {
-                ServerBackend::Modbus(units) => cancelled.run_until_cancelled(serve_modbus(stream, peer, units, faults)).await,
-                ServerBackend::Line(rack) => cancelled.run_until_cancelled(rack.serve(stream, peer)).await,
+                ServerBackend::Modbus(units) => {
+                    cancelled
+                        .run_until_cancelled(serve_modbus(stream, peer, units, faults))
+                        .await
+                }
+                ServerBackend::Line(rack) => {
+                    cancelled
+                        .run_until_cancelled(rack.serve(stream, peer))
+                        .await
+                }
             };
             tracing::debug!(%peer, ?ended, "connection ended");
             drop(slot);
@@ -120,7 +145,12 @@ impl Server {
 }
 
 /// Serves one Modbus connection until it ends or receives an invalid frame.
-async fn serve_modbus(mut stream: TcpStream, peer: SocketAddr, units: &ModbusUnits, faults: watch::Receiver<()>) -> io::Result<()> {
+async fn serve_modbus(
+    mut stream: TcpStream,
+    peer: SocketAddr,
+    units: &ModbusUnits,
+    faults: watch::Receiver<()>,
+) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let (reader, writer) = stream.split();
     tokio::select! {
@@ -136,7 +166,14 @@ async fn serve_requests(
     units: &ModbusUnits,
 ) -> io::Result<()> {
     loop {
-        let Ok(request) = tokio::time::timeout(units.idle_timeout(), frame::read(&mut reader, units.framing)).await else { return Ok(()) };
+        let Ok(request) = tokio::time::timeout(
+            units.idle_timeout(),
+            frame::read(&mut reader, units.framing),
+        )
+        .await
+        else {
+            return Ok(());
+        };
         let (mut header, pdu) = request?;
         match units.handle(&mut header, &pdu, &mut client) {
             Reaction::Respond { pdu, after } => {
@@ -164,12 +201,18 @@ async fn send(writer: &WriteHalf<'_>, mut bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Sends unsolicited bytes while a device has the `flood` fault. Bytes that the socket does not accept are dropped.
-async fn flood(writer: &WriteHalf<'_>, units: &ModbusUnits, mut faults: watch::Receiver<()>) -> io::Result<()> {
+/// Sends unsolicited bytes while a device has the `flood` fault. Bytes that the socket does not
+/// accept are dropped.
+async fn flood(
+    writer: &WriteHalf<'_>,
+    units: &ModbusUnits,
+    mut faults: watch::Receiver<()>,
+) -> io::Result<()> {
     let noise = [0xff; FLOOD.0];
     loop {
         if !units.floods() {
-            // An error means that the plant was dropped. The plant then cancels this connection itself.
+            // An error means that the plant was dropped. The plant then cancels this connection
+            // itself.
             if faults.changed().await.is_err() {
                 return std::future::pending().await;
             }

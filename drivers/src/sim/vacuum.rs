@@ -1,5 +1,5 @@
-//! The `vacuum` model: a chamber, a roughing pump, a turbomolecular pump that is backed by the roughing pump, the valves between them, and
-//! two gauges.
+//! The `vacuum` model: a chamber, a roughing pump, a turbomolecular pump that is backed by the
+//! roughing pump, the valves between them, and two gauges.
 //!
 //! ```text
 //!                 vent (coil:5)
@@ -30,11 +30,12 @@
 //! | discrete:2 | bool | r | | ion gauge in range |
 //! | discrete:3 | bool | r | | chamber vented: above 900 mbar |
 //!
-//! While the turbo spins, interlocks refuse two operations with exception 4: opening the vent, and opening the gate to a chamber above 1
-//! mbar.
+//! While the turbo spins, interlocks refuse two operations with exception 4: opening the vent, and
+//! opening the gate to a chamber above 1 mbar.
 //!
-//! The stand starts vented with everything off. To pump down: start the roughing pump, open the bypass, and wait for 0.1 mbar (about two
-//! minutes). Then close the bypass, open the backing valve and start the turbo. When it is at speed (half a minute), open the gate.
+//! The stand starts vented with everything off. To pump down: start the roughing pump, open the
+//! bypass, and wait for 0.1 mbar (about two minutes). Then close the bypass, open the backing valve
+//! and start the turbo. When it is at speed (half a minute), open the gate.
 
 use super::image::{Field, Image};
 use super::model::Model;
@@ -134,13 +135,27 @@ impl VacuumStand {
     fn integrate(&mut self, dt: f64) {
         let switches = self.switches;
         self.spin(dt);
-        // The turbo's pumping speed is proportional to its rotation speed, and collapses when the foreline pressure exceeds about 0.1 mbar.
-        let turbo = if switches.gate { TURBO_L_S * self.speed / SPEED_MAX / (1.0 + (self.foreline / 0.2).powi(2)) } else { 0.0 };
-        let bypass = if switches.bypass && switches.roughing { ROUGHING_L_S } else { 0.0 };
+        // The turbo's pumping speed is proportional to its rotation speed, and collapses when the
+        // foreline pressure exceeds about 0.1 mbar.
+        let turbo = if switches.gate {
+            TURBO_L_S * self.speed / SPEED_MAX / (1.0 + (self.foreline / 0.2).powi(2))
+        } else {
+            0.0
+        };
+        let bypass = if switches.bypass && switches.roughing {
+            ROUGHING_L_S
+        } else {
+            0.0
+        };
         let desorbed = DESORPTION * self.adsorbed;
-        self.adsorbed = if switches.vent { ADSORBED } else { self.adsorbed - desorbed * dt };
+        self.adsorbed = if switches.vent {
+            ADSORBED
+        } else {
+            self.adsorbed - desorbed * dt
+        };
         let through_turbo = turbo * self.chamber;
-        // dp/dt = (gas in - gas out) / volume. It is solved exactly over the step, so stiffness is not a problem.
+        // dp/dt = (gas in - gas out) / volume. It is solved exactly over the step, so stiffness is
+        // not a problem.
         let inflow = LEAK + desorbed + bypass * ROUGHING_LIMIT;
         let outflow = bypass + turbo;
         self.chamber = if switches.vent {
@@ -150,20 +165,39 @@ impl VacuumStand {
         } else {
             (self.chamber + inflow / CHAMBER_L * dt).min(AIR)
         };
-        let backing = if switches.backing && switches.roughing { ROUGHING_L_S } else { 0.0 };
+        let backing = if switches.backing && switches.roughing {
+            ROUGHING_L_S
+        } else {
+            0.0
+        };
         self.foreline = if backing > 0.0 {
-            approach(self.foreline, ROUGHING_LIMIT + through_turbo / backing, dt, FORELINE_L / backing)
+            approach(
+                self.foreline,
+                ROUGHING_LIMIT + through_turbo / backing,
+                dt,
+                FORELINE_L / backing,
+            )
         } else {
             (self.foreline + through_turbo / FORELINE_L * dt).min(AIR)
         };
     }
 
-    /// Updates the turbo. It accelerates only at a low foreline pressure. Above 5 mbar, gas friction slows it down.
+    /// Updates the turbo. It accelerates only at a low foreline pressure. Above 5 mbar, gas
+    /// friction slows it down.
     fn spin(&mut self, dt: f64) {
         let driven = self.switches.turbo && self.foreline < 5.0;
-        let (target, tau) = if driven { (self.speed_setpoint, 15.0) } else { (0.0, if self.foreline > 5.0 { 5.0 } else { 60.0 }) };
+        let (target, tau) = if driven {
+            (self.speed_setpoint, 15.0)
+        } else {
+            (0.0, if self.foreline > 5.0 { 5.0 } else { 60.0 })
+        };
         self.speed = approach(self.speed, target, dt, tau);
-        self.turbo_temperature = approach(self.turbo_temperature, 22.0 + 25.0 * self.speed / SPEED_MAX, dt, 90.0);
+        self.turbo_temperature = approach(
+            self.turbo_temperature,
+            22.0 + 25.0 * self.speed / SPEED_MAX,
+            dt,
+            90.0,
+        );
         self.turbo_s += if self.switches.turbo { dt } else { 0.0 };
     }
 }
@@ -176,23 +210,37 @@ impl Model for VacuumStand {
             .with(SPEED, Value::U64(0))
             .with(TURBO_TIME, Value::U64(0));
         let numbers = [PIRANI, ION, LOG_PRESSURE, TURBO_TEMPERATURE, FORELINE];
-        let image = numbers.into_iter().fold(image, |image, field| image.with(field, Value::F64(0.0)));
-        let bits = SWITCHES.into_iter().chain([ROUGHING_RUNS, AT_SPEED, ION_IN_RANGE, VENTED]);
+        let image = numbers
+            .into_iter()
+            .fold(image, |image, field| image.with(field, Value::F64(0.0)));
+        let bits = SWITCHES
+            .into_iter()
+            .chain([ROUGHING_RUNS, AT_SPEED, ION_IN_RANGE, VENTED]);
         let mut image = bits.fold(image, |image, bit| image.with(bit, Value::Bool(false)));
         self.publish(&mut image);
         image
     }
 
     fn apply_write(&mut self, image: &Image) -> Result<(), Exception> {
-        let speed_setpoint = image.number(SPEED_SETPOINT).filter(|v| (20_000.0..=SPEED_MAX).contains(v));
+        let speed_setpoint = image
+            .number(SPEED_SETPOINT)
+            .filter(|v| (20_000.0..=SPEED_MAX).contains(v));
         let speed_setpoint = speed_setpoint.ok_or(Exception::IllegalDataValue)?;
-        let [roughing, turbo, bypass, gate, backing, vent] = SWITCHES.map(|switch| image.is_on(switch));
+        let [roughing, turbo, bypass, gate, backing, vent] =
+            SWITCHES.map(|switch| image.is_on(switch));
         let opens_vent = vent && !self.switches.vent;
         let opens_gate = gate && !self.switches.gate;
         if self.turbo_spins() && (opens_vent || (opens_gate && self.chamber > 1.0)) {
             return Err(Exception::ServerDeviceFailure);
         }
-        self.switches = Switches { roughing, turbo, bypass, gate, backing, vent };
+        self.switches = Switches {
+            roughing,
+            turbo,
+            bypass,
+            gate,
+            backing,
+            vent,
+        };
         self.speed_setpoint = speed_setpoint;
         Ok(())
     }
@@ -212,8 +260,14 @@ impl Model for VacuumStand {
         image.put(TURBO_TEMPERATURE, Value::F64(self.turbo_temperature));
         image.put(FORELINE, Value::F64(self.foreline));
         image.put(ROUGHING_RUNS, Value::Bool(self.switches.roughing));
-        image.put(AT_SPEED, Value::Bool(self.switches.turbo && self.speed > 0.8 * self.speed_setpoint));
-        image.put(ION_IN_RANGE, Value::Bool((1e-9..=1e-2).contains(&self.chamber)));
+        image.put(
+            AT_SPEED,
+            Value::Bool(self.switches.turbo && self.speed > 0.8 * self.speed_setpoint),
+        );
+        image.put(
+            ION_IN_RANGE,
+            Value::Bool((1e-9..=1e-2).contains(&self.chamber)),
+        );
         image.put(VENTED, Value::Bool(self.chamber > 900.0));
     }
 }

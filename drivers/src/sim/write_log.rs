@@ -1,8 +1,9 @@
 //! Logs every write that the plant receives, with its time and sender, in the order of processing.
 //!
-//! Tests read the log to detect two owners that control one device, a write after a lease has ended, or a write that should never have been
-//! sent. A write is therefore logged before its response is sent, whether or not it was applied. Connections to a single-connection device
-//! are logged too, because a new connection disconnects the owner.
+//! Tests read the log to detect two owners that control one device, a write after a lease has
+//! ended, or a write that should never have been sent. A write is therefore logged before its
+//! response is sent, whether or not it was applied. Connections to a single-connection device are
+//! logged too, because a new connection disconnects the owner.
 
 use crate::modbus::RawData;
 use parking_lot::Mutex;
@@ -12,7 +13,8 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// The maximum number of records in memory. At about 200 bytes each, that is 20 MB. The file has all of them.
+/// The maximum number of records in memory. At about 200 bytes each, that is 20 MB. The file has
+/// all of them.
 const RECORDS_MAX: usize = 100_000;
 
 /// The outcome of a write.
@@ -47,13 +49,15 @@ pub struct WriteRecord {
     /// The values: booleans for coils, raw words for holding registers.
     pub values: RawData,
     pub outcome: WriteOutcome,
-    /// The epoch with which the connection has claimed the device. For a claim, it is the claimed epoch. `null` if there was no claim.
+    /// The epoch with which the connection has claimed the device. For a claim, it is the claimed
+    /// epoch. `null` if there was no claim.
     pub epoch: Option<u64>,
     /// Whether the write is a claim of the device's fence.
     pub claim: bool,
     /// When the write was processed, in nanoseconds of the boot clock of the plant's host.
     pub time_boot_ns: u64,
-    /// For a line instrument, the received line. Function, table, address and values are then zero or empty.
+    /// For a line instrument, the received line. Function, table, address and values are then zero
+    /// or empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<String>,
 }
@@ -85,17 +89,28 @@ struct Inner {
 impl WriteLog {
     /// Opens a log that also appends to the file at `path`, if one is given.
     pub(super) fn open(path: Option<&Path>) -> io::Result<Self> {
-        let file = path.map(|path| OpenOptions::new().create(true).append(true).open(path)).transpose()?;
-        Ok(Self { inner: Mutex::new(Inner { file, ..Inner::default() }) })
+        let file = path
+            .map(|path| OpenOptions::new().create(true).append(true).open(path))
+            .transpose()?;
+        Ok(Self {
+            inner: Mutex::new(Inner {
+                file,
+                ..Inner::default()
+            }),
+        })
     }
 
-    /// Appends a record. When this returns, the line has been passed to the operating system, so it survives a crash of the process.
-    /// Blocking is acceptable here, because the write is short and goes to a local file.
+    /// Appends a record. When this returns, the line has been passed to the operating system, so it
+    /// survives a crash of the process. Blocking is acceptable here, because the write is short and
+    /// goes to a local file.
     pub(super) fn append(&self, record: WriteRecord) {
         let mut inner = self.inner.lock();
         if let Some(file) = &mut inner.file {
             let line = serde_json::to_string(&record).map(|line| line + "\n");
-            if let Err(error) = line.map_err(io::Error::from).and_then(|line| file.write_all(line.as_bytes())) {
+            if let Err(error) = line
+                .map_err(io::Error::from)
+                .and_then(|line| file.write_all(line.as_bytes()))
+            {
                 tracing::error!(%error, "the plant's write log cannot be written");
             }
         }
@@ -148,12 +163,18 @@ mod tests {
             time_boot_ns: 2,
             line: None,
         };
-        let records = [record(1, RawData::Words(vec![7, 8])), record(2, RawData::Bits(vec![true]))];
+        let records = [
+            record(1, RawData::Words(vec![7, 8])),
+            record(2, RawData::Bits(vec![true])),
+        ];
         for record in &records {
             WriteLog::open(Some(&path)).unwrap().append(record.clone());
         }
         let text = std::fs::read_to_string(&path).unwrap();
-        let parsed: Vec<WriteRecord> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        let parsed: Vec<WriteRecord> = text
+            .lines()
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect();
         assert_eq!(parsed, records);
         assert!(text.starts_with(r#"{"time_unix_ns":1,"peer":"127.0.0.1:40000","device":"chiller-1","unit":1,"function":6,"table":"holding","address":1,"values":[7,8],"outcome":"applied","epoch":7,"claim":false,"time_boot_ns":2}"#), "{text}");
     }

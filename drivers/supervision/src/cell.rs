@@ -1,7 +1,8 @@
 //! The status of one child, written by its supervisor and readable from any task.
 //!
-//! Each child has its own cell, and a restart touches only that cell. A reader of the tree therefore delays only the restart of the child
-//! that it is reading, and only for the time of one copy. A supervisor's cell also contains its [`SupervisorShared`].
+//! Each child has its own cell, and a restart touches only that cell. A reader of the tree
+//! therefore delays only the restart of the child that it is reading, and only for the time of one
+//! copy. A supervisor's cell also contains its [`SupervisorShared`].
 //!
 //! This module makes no decisions and spawns no tasks.
 
@@ -18,13 +19,14 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// The number of exits kept per child. It exceeds the dozen failures that lead to a quarantine. The exits take 1 KB, unless they are
-/// panics.
+/// The number of exits kept per child. It exceeds the dozen failures that lead to a quarantine. The
+/// exits take 1 KB, unless they are panics.
 const EXITS_MAX: usize = 16;
 
 type MailboxGauge = Arc<dyn Fn() -> MailboxStats + Send + Sync>;
 
-/// One child's status. The atomics hold values that change at every poll. The lock protects values that change at lifecycle events.
+/// One child's status. The atomics hold values that change at every poll. The lock protects values
+/// that change at lifecycle events.
 pub(crate) struct StatusCell {
     id: Arc<str>,
     parent: Option<Arc<StatusCell>>,
@@ -35,7 +37,8 @@ pub(crate) struct StatusCell {
     generation: AtomicU64,
     /// The last generation that reported ready.
     ready: AtomicU64,
-    /// The time of the last progress report, in nanoseconds since the system's start, plus one. Zero means never.
+    /// The time of the last progress report, in nanoseconds since the system's start, plus one.
+    /// Zero means never.
     progress: AtomicU64,
     /// The start of the current poll, encoded like `progress`. Zero between polls.
     poll_started: AtomicU64,
@@ -53,7 +56,8 @@ struct Lifecycle {
     mailbox: Option<MailboxGauge>,
 }
 
-/// The state of a running supervisor that other tasks access: its children, command queue and restart window.
+/// The state of a running supervisor that other tasks access: its children, command queue and
+/// restart window.
 pub(crate) struct SupervisorShared {
     strategy: Strategy,
     pub(crate) intensity: u32,
@@ -67,14 +71,27 @@ pub(crate) struct SupervisorShared {
 impl SupervisorShared {
     fn new(spec: &SupervisorSpec) -> Self {
         let (children, commands, window) = Default::default();
-        Self { strategy: spec.strategy, intensity: spec.intensity, period: spec.period, children, commands, window }
+        Self {
+            strategy: spec.strategy,
+            intensity: spec.intensity,
+            period: spec.period,
+            children,
+            commands,
+            window,
+        }
     }
 }
 
 impl StatusCell {
     /// Creates the cell of a tree's root.
     pub(crate) fn root(id: Arc<str>, spec: &SupervisorSpec, now: Instant) -> Self {
-        Self::new(id, None, Some(Box::new(SupervisorShared::new(spec))), false, now)
+        Self::new(
+            id,
+            None,
+            Some(Box::new(SupervisorShared::new(spec))),
+            false,
+            now,
+        )
     }
 
     /// Creates the cell of a child of `parent`.
@@ -83,13 +100,42 @@ impl StatusCell {
             Role::Worker(_) => None,
             Role::Supervisor(nested) => Some(Box::new(SupervisorShared::new(nested))),
         };
-        Self::new(Arc::clone(&spec.id), Some(Arc::clone(parent)), supervisor, spec.on_give_up == OnGiveUp::Quarantine, now)
+        Self::new(
+            Arc::clone(&spec.id),
+            Some(Arc::clone(parent)),
+            supervisor,
+            spec.on_give_up == OnGiveUp::Quarantine,
+            now,
+        )
     }
 
-    fn new(id: Arc<str>, parent: Option<Arc<Self>>, supervisor: Option<Box<SupervisorShared>>, has_own_window: bool, now: Instant) -> Self {
-        let lifecycle = Mutex::new(Lifecycle { state: State::Waiting, since: now, window: None, exits: Vec::new(), mailbox: None });
+    fn new(
+        id: Arc<str>,
+        parent: Option<Arc<Self>>,
+        supervisor: Option<Box<SupervisorShared>>,
+        has_own_window: bool,
+        now: Instant,
+    ) -> Self {
+        let lifecycle = Mutex::new(Lifecycle {
+            state: State::Waiting,
+            since: now,
+            window: None,
+            exits: Vec::new(),
+            mailbox: None,
+        });
         let (generation, ready, progress, poll_started, wakes) = Default::default();
-        Self { id, parent, supervisor, has_own_window, generation, ready, progress, poll_started, wakes, lifecycle }
+        Self {
+            id,
+            parent,
+            supervisor,
+            has_own_window,
+            generation,
+            ready,
+            progress,
+            poll_started,
+            wakes,
+            lifecycle,
+        }
     }
 
     pub(crate) fn id(&self) -> &Arc<str> {
@@ -121,7 +167,8 @@ impl StatusCell {
         }
     }
 
-    /// Records the start of an incarnation, and clears the progress and poll times of the previous one.
+    /// Records the start of an incarnation, and clears the progress and poll times of the previous
+    /// one.
     pub(crate) fn begin(&self, generation: u64, now: Instant) {
         self.lifecycle.lock().since = now;
         self.progress.store(0, Relaxed);
@@ -136,7 +183,8 @@ impl StatusCell {
         lifecycle.exits.truncate(EXITS_MAX - 1);
         lifecycle.exits.insert(0, Arc::new(exit));
         drop(lifecycle);
-        // Dropping the gauge may release the last handle to a value and run the child's code, so the lock is released first.
+        // Dropping the gauge may release the last handle to a value and run the child's code, so
+        // the lock is released first.
         drop(gauge);
         self.poll_started.store(0, Relaxed);
     }
@@ -153,12 +201,17 @@ impl StatusCell {
     /// Registers a mailbox gauge. A gauge from a stale incarnation is ignored.
     pub(crate) fn set_mailbox(&self, generation: u64, gauge: MailboxGauge) {
         let mut lifecycle = self.lifecycle.lock();
-        let before = if self.generation.load(Relaxed) == generation { lifecycle.mailbox.replace(gauge) } else { Some(gauge) };
+        let before = if self.generation.load(Relaxed) == generation {
+            lifecycle.mailbox.replace(gauge)
+        } else {
+            Some(gauge)
+        };
         drop(lifecycle);
         drop(before);
     }
 
-    /// Records progress at `at`, in nanoseconds since the system's start. A report from a stale incarnation is ignored.
+    /// Records progress at `at`, in nanoseconds since the system's start. A report from a stale
+    /// incarnation is ignored.
     pub(crate) fn set_progress(&self, generation: u64, at: u64) {
         if self.generation.load(Relaxed) == generation {
             self.progress.store(at.saturating_add(1), Relaxed);
@@ -170,10 +223,12 @@ impl StatusCell {
         if at.is_some() {
             self.wakes.fetch_add(1, Relaxed);
         }
-        self.poll_started.store(at.map_or(0, |at| at.saturating_add(1)), Relaxed);
+        self.poll_started
+            .store(at.map_or(0, |at| at.saturating_add(1)), Relaxed);
     }
 
-    /// Returns the time of this incarnation's last progress, in nanoseconds since the system's start.
+    /// Returns the time of this incarnation's last progress, in nanoseconds since the system's
+    /// start.
     pub(crate) fn progress(&self) -> Option<u64> {
         self.progress.load(Relaxed).checked_sub(1)
     }
@@ -183,12 +238,20 @@ impl StatusCell {
         let instant = |at: u64| epoch + Duration::from_nanos(at);
         let (restarts_in_window, intensity) = self.restarts_in_window(now);
         let lifecycle = self.lifecycle.lock();
-        let (state, since, last_exit, gauge) =
-            (lifecycle.state.clone(), lifecycle.since, lifecycle.exits.first().cloned(), lifecycle.mailbox.clone());
+        let (state, since, last_exit, gauge) = (
+            lifecycle.state.clone(),
+            lifecycle.since,
+            lifecycle.exits.first().cloned(),
+            lifecycle.mailbox.clone(),
+        );
         drop(lifecycle);
         ChildStatus {
             path,
-            kind: if self.supervisor.is_some() { Kind::Supervisor } else { Kind::Worker },
+            kind: if self.supervisor.is_some() {
+                Kind::Supervisor
+            } else {
+                Kind::Worker
+            },
             strategy: self.supervisor().map(|supervisor| supervisor.strategy),
             state,
             since,
@@ -204,13 +267,26 @@ impl StatusCell {
     }
 
     pub(crate) fn history(&self) -> Past {
-        Past { exits: self.lifecycle.lock().exits.clone(), wakes: self.wakes.load(Relaxed) }
+        Past {
+            exits: self.lifecycle.lock().exits.clone(),
+            wakes: self.wakes.load(Relaxed),
+        }
     }
 
     fn restarts_in_window(&self, now: Instant) -> (usize, u32) {
-        let Some(supervisor) = self.parent.as_ref().map_or(self.supervisor(), |parent| parent.supervisor()) else { return (0, 0) };
+        let Some(supervisor) = self
+            .parent
+            .as_ref()
+            .map_or(self.supervisor(), |parent| parent.supervisor())
+        else {
+            return (0, 0);
+        };
         let count = if self.has_own_window {
-            self.lifecycle.lock().window.as_ref().map_or(0, |window| window.count(now, supervisor.period))
+            self.lifecycle
+                .lock()
+                .window
+                .as_ref()
+                .map_or(0, |window| window.count(now, supervisor.period))
         } else {
             supervisor.window.lock().count(now, supervisor.period)
         };

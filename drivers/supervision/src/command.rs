@@ -6,8 +6,9 @@ use std::fmt;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// The capacity of a supervisor's command queue. The supervisor handles each command within microseconds and never waits for a child in
-/// between. A reconciler and a few operators therefore have fewer than 16 commands in flight. If the queue is full, further senders wait.
+/// The capacity of a supervisor's command queue. The supervisor handles each command within
+/// microseconds and never waits for a child in between. A reconciler and a few operators therefore
+/// have fewer than 16 commands in flight. If the queue is full, further senders wait.
 pub(crate) const COMMANDS_MAX: usize = 16;
 
 /// The channel for a command's result. The receiver may have been dropped, which is not an error.
@@ -32,11 +33,13 @@ pub(crate) enum CommandKind {
 /// The reason why a supervisor command failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommandError {
-    /// No supervisor is running at this path: it does not exist, is restarting, or has exited. Read the tree again.
+    /// No supervisor is running at this path: it does not exist, is restarting, or has exited. Read
+    /// the tree again.
     NoSuchSupervisor(String),
     /// The supervisor has no such child, or the child is being removed. Read the tree again.
     NoSuchChild(String),
-    /// A child with this id exists or is still being removed. Stop it and wait for the result first.
+    /// A child with this id exists or is still being removed. Stop it and wait for the result
+    /// first.
     AlreadyThere(String),
     /// The child is not quarantined, so it cannot be released.
     NotQuarantined(String),
@@ -44,7 +47,8 @@ pub enum CommandError {
     NotRunning(String),
     /// The specification is invalid.
     Refused(SpecError),
-    /// The child was aborted but has not exited, because it blocks its thread. Only exiting the process is certain to stop it.
+    /// The child was aborted but has not exited, because it blocks its thread. Only exiting the
+    /// process is certain to stop it.
     Stuck(String),
 }
 

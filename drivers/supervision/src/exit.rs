@@ -1,4 +1,5 @@
-//! Plain data types, with readable messages, that describe how an incarnation (one run of a child) exited and why a supervisor gave up.
+//! Plain data types, with readable messages, that describe how an incarnation (one run of a child)
+//! exited and why a supervisor gave up.
 
 use std::backtrace::Backtrace;
 use std::fmt;
@@ -42,7 +43,8 @@ impl Reason {
         !matches!(self, Self::Finished | Self::Stopped)
     }
 
-    /// Returns the location of the panic as `file:line:column`, if the child panicked and the location is known.
+    /// Returns the location of the panic as `file:line:column`, if the child panicked and the
+    /// location is known.
     #[must_use]
     pub fn location(&self) -> Option<&str> {
         match self {
@@ -89,7 +91,8 @@ pub struct Exit {
     pub reason: Reason,
 }
 
-/// The error of a supervisor that gave up, because its escalating children failed more often than the intensity allows.
+/// The error of a supervisor that gave up, because its escalating children failed more often than
+/// the intensity allows.
 #[derive(Clone, Debug)]
 pub struct GaveUp {
     /// The supervisor's path.
@@ -106,8 +109,17 @@ pub struct GaveUp {
 
 impl fmt::Display for GaveUp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { path, child, reason, restarts, period } = self;
-        write!(f, "{path} gave up: restart {restarts} within {period:?} exceeds the limit; {child} {reason}")
+        let Self {
+            path,
+            child,
+            reason,
+            restarts,
+            period,
+        } = self;
+        write!(
+            f,
+            "{path} gave up: restart {restarts} within {period:?} exceeds the limit; {child} {reason}"
+        )
     }
 }
 

@@ -1,12 +1,13 @@
-//! The task for one incarnation of a child. It creates and polls the child's future, catches panics, and reports the exit exactly once.
+//! The task for one incarnation of a child. It creates and polls the child's future, catches
+//! panics, and reports the exit exactly once.
 //!
 //! ```text
 //!   NotStarted ──first poll──► Running ──returned | panicked──► dropped ──► reported
 //!       └─────────────────────────┴────────── aborted ────────────►┘
 //! ```
 //!
-//! However the child exits, the report is sent only after its future has been dropped. Its sockets are therefore closed before the next
-//! incarnation starts. This module does not handle restarts.
+//! However the child exits, the report is sent only after its future has been dropped. Its sockets
+//! are therefore closed before the next incarnation starts. This module does not handle restarts.
 
 use crate::context::{Context, ContextInner};
 use crate::exit::Reason;
@@ -22,8 +23,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 use tracing::instrument::Instrumented;
 
-/// A supervisor's handle to a running child. Dropping it aborts the child, like an Erlang link. No child therefore survives a supervisor
-/// that is aborted or panics.
+/// A supervisor's handle to a running child. Dropping it aborts the child, like an Erlang link. No
+/// child therefore survives a supervisor that is aborted or panics.
 pub(crate) struct TaskHandle {
     pub(crate) token: CancellationToken,
     pub(crate) abort: AbortHandle,
@@ -36,7 +37,8 @@ impl Drop for TaskHandle {
     }
 }
 
-/// The future of a child's task. Fields are dropped in declaration order, so the child is dropped before its exit is reported.
+/// The future of a child's task. Fields are dropped in declaration order, so the child is dropped
+/// before its exit is reported.
 pub(crate) struct Incarnation {
     stage: Stage,
     reporter: ExitReporter,
@@ -55,16 +57,32 @@ struct ExitReporter {
 
 impl Drop for ExitReporter {
     fn drop(&mut self) {
-        let ContextInner { key, generation, events, .. } = self.context.inner();
+        let ContextInner {
+            key,
+            generation,
+            events,
+            ..
+        } = self.context.inner();
         // If the supervisor has exited, the report is not needed.
-        let _ = events.send(Event::Ended { key: *key, generation: *generation, reason: self.reason.clone() });
+        let _ = events.send(Event::Ended {
+            key: *key,
+            generation: *generation,
+            reason: self.reason.clone(),
+        });
     }
 }
 
 impl Incarnation {
-    /// Creates an incarnation that has not started. If it is dropped before the child exits, it reports `Killed`.
+    /// Creates an incarnation that has not started. If it is dropped before the child exits, it
+    /// reports `Killed`.
     pub(crate) fn new(start: Start, context: Context) -> Self {
-        Self { stage: Stage::NotStarted(start), reporter: ExitReporter { context, reason: Reason::Killed } }
+        Self {
+            stage: Stage::NotStarted(start),
+            reporter: ExitReporter {
+                context,
+                reason: Reason::Killed,
+            },
+        }
     }
 
     fn poll_child(&mut self, cx: &mut std::task::Context<'_>) -> Poll<Reason> {
@@ -72,8 +90,13 @@ impl Incarnation {
             match &mut self.stage {
                 Stage::NotStarted(start) => {
                     let context = self.reporter.context.clone();
-                    // The span has error level so that it is enabled even if the program logs only errors.
-                    let span = tracing::error_span!("actor", path = context.path(), generation = context.generation());
+                    // The span has error level so that it is enabled even if the program logs only
+                    // errors.
+                    let span = tracing::error_span!(
+                        "actor",
+                        path = context.path(),
+                        generation = context.generation()
+                    );
                     let child = span.in_scope(|| start(context));
                     self.stage = Stage::Running(child.instrument(span));
                 }
@@ -125,7 +148,10 @@ mod tests {
 
     impl Drop for Socket {
         fn drop(&mut self) {
-            assert!(self.0.lock().try_recv().is_err(), "the exit was reported before the child was dropped");
+            assert!(
+                self.0.lock().try_recv().is_err(),
+                "the exit was reported before the child was dropped"
+            );
         }
     }
 
@@ -146,11 +172,29 @@ mod tests {
                 Ok(())
             }
         });
-        let Role::Worker(start) = spec.role.clone() else { unreachable!("it is a worker") };
-        let root = SupervisorSpec { strategy: Strategy::OneForOne, intensity: 0, period: Duration::from_secs(1), children: vec![] };
+        let Role::Worker(start) = spec.role.clone() else {
+            unreachable!("it is a worker")
+        };
+        let root = SupervisorSpec {
+            strategy: Strategy::OneForOne,
+            intensity: 0,
+            period: Duration::from_secs(1),
+            children: vec![],
+        };
         let (system, _root) = System::new("lab", root.clone()).unwrap();
-        let cell = Arc::new(StatusCell::child(&spec, &Arc::new(StatusCell::root("lab".into(), &root, now())), now()));
-        let context = Context::new(ContextInner { system, cell, key: 7, generation: 3, token: CancellationToken::new(), events });
+        let cell = Arc::new(StatusCell::child(
+            &spec,
+            &Arc::new(StatusCell::root("lab".into(), &root, now())),
+            now(),
+        ));
+        let context = Context::new(ContextInner {
+            system,
+            cell,
+            key: 7,
+            generation: 3,
+            token: CancellationToken::new(),
+            events,
+        });
         let task = tokio::spawn(Incarnation::new(start, context));
         tokio::task::yield_now().await;
         if abort {
@@ -158,7 +202,14 @@ mod tests {
         }
         let _ = task.await;
         let mut reports = reports.lock();
-        let Ok(Event::Ended { key: 7, generation: 3, reason }) = reports.try_recv() else { panic!("the exit was not reported") };
+        let Ok(Event::Ended {
+            key: 7,
+            generation: 3,
+            reason,
+        }) = reports.try_recv()
+        else {
+            panic!("the exit was not reported")
+        };
         assert!(reports.try_recv().is_err(), "the exit was reported twice");
         reason.to_string()
     }
@@ -166,7 +217,13 @@ mod tests {
     #[tokio::test]
     async fn exit_is_reported_once_after_the_child_is_dropped() {
         assert_eq!(exit_reason(|| async {}, false).await, "finished");
-        assert_eq!(exit_reason(|| async { panic!("on purpose") }, false).await, "panicked: on purpose");
-        assert_eq!(exit_reason(std::future::pending, true).await, "killed: did not end in time");
+        assert_eq!(
+            exit_reason(|| async { panic!("on purpose") }, false).await,
+            "panicked: on purpose"
+        );
+        assert_eq!(
+            exit_reason(std::future::pending, true).await,
+            "killed: did not end in time"
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Counts restarts in a sliding window, for the restart intensity limit.
 //!
-//! A single restart may be a transient fault. Many restarts in a short time indicate a fault that restarting does not fix.
+//! A single restart may be a transient fault. Many restarts in a short time indicate a fault that
+//! restarting does not fix.
 //!
 //! The caller passes in the time, and decides what happens when the limit is exceeded.
 
@@ -9,18 +10,23 @@ use std::time::{Duration, Instant};
 
 /// The restarts within the current period.
 ///
-/// Once the limit is exceeded, the caller gives up and [clears](Self::clear) or drops the window. The window therefore holds at most one
-/// entry more than the limit. For 10 restarts per minute, that is 11 entries of 16 bytes.
+/// Once the limit is exceeded, the caller gives up and [clears](Self::clear) or drops the window.
+/// The window therefore holds at most one entry more than the limit. For 10 restarts per minute,
+/// that is 11 entries of 16 bytes.
 #[derive(Clone, Debug, Default)]
 pub struct RestartWindow {
     times: VecDeque<Instant>,
 }
 
 impl RestartWindow {
-    /// Records a restart and returns the number of restarts within `period`, including this one. As in OTP, a restart that is exactly
-    /// `period` old still counts.
+    /// Records a restart and returns the number of restarts within `period`, including this one. As
+    /// in OTP, a restart that is exactly `period` old still counts.
     pub fn record(&mut self, now: Instant, period: Duration) -> usize {
-        while self.times.front().is_some_and(|at| now.saturating_duration_since(*at) > period) {
+        while self
+            .times
+            .front()
+            .is_some_and(|at| now.saturating_duration_since(*at) > period)
+        {
             self.times.pop_front();
         }
         self.times.push_back(now);
@@ -30,7 +36,10 @@ impl RestartWindow {
     /// Returns the number of restarts within `period`.
     #[must_use]
     pub fn count(&self, now: Instant, period: Duration) -> usize {
-        self.times.iter().filter(|at| now.saturating_duration_since(**at) <= period).count()
+        self.times
+            .iter()
+            .filter(|at| now.saturating_duration_since(**at) <= period)
+            .count()
     }
 
     /// Clears all restarts, for example after a user has restarted or released the child.
@@ -52,9 +61,21 @@ mod tests {
         let mut window = RestartWindow::default();
         assert_eq!(window.record(start, 5 * SECOND), 1);
         assert_eq!(window.record(start + SECOND, 5 * SECOND), 2);
-        assert_eq!(window.record(start + 5 * SECOND, 5 * SECOND), 3, "exactly a period old still counts");
-        assert_eq!(window.record(start + 5 * SECOND + Duration::from_nanos(1), 5 * SECOND), 3, "the first is too old");
-        assert_eq!(window.count(start + 60 * SECOND, 5 * SECOND), 0, "the count also falls without a new restart");
+        assert_eq!(
+            window.record(start + 5 * SECOND, 5 * SECOND),
+            3,
+            "exactly a period old still counts"
+        );
+        assert_eq!(
+            window.record(start + 5 * SECOND + Duration::from_nanos(1), 5 * SECOND),
+            3,
+            "the first is too old"
+        );
+        assert_eq!(
+            window.count(start + 60 * SECOND, 5 * SECOND),
+            0,
+            "the count also falls without a new restart"
+        );
         window.clear();
         assert_eq!(window.count(start + 5 * SECOND, 5 * SECOND), 0);
     }

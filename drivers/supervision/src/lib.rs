@@ -1,4 +1,5 @@
-//! Erlang/OTP-style supervision trees on tokio. A failed task is restarted at the lowest level of the tree that fixes the fault.
+//! Erlang/OTP-style supervision trees on tokio. A failed task is restarted at the lowest level of
+//! the tree that fixes the fault.
 //!
 //! ```text
 //!   system.rs  inspects and changes the whole tree            children.rs  a handle to one supervisor
@@ -11,17 +12,17 @@
 //!              start and stop order              backoff.rs check.rs       context.rs      the child's context
 //! ```
 //!
-//! `group`, `decide`, `intensity`, `backoff` and `check` do no I/O, and take the time and random numbers as arguments. The other modules
-//! wait and spawn tasks.
+//! `group`, `decide`, `intensity`, `backoff` and `check` do no I/O, and take the time and random
+//! numbers as arguments. The other modules wait and spawn tasks.
 //!
 //! The guarantees follow OTP. An *incarnation* is one run of a child, from its start to its exit.
 //!
 //! - Children start in order. Each child starts when the earlier ones are ready.
 //! - Children stop in reverse order. A child that misses its shutdown deadline is aborted.
-//! - A failed child is restarted together with its dependents, up to a restart limit. Beyond the limit, the failure escalates to the parent
-//!   supervisor, or the child is quarantined.
-//! - A child never has two incarnations at once. The next one starts only after the previous one has been fully dropped, even after an
-//!   abort.
+//! - A failed child is restarted together with its dependents, up to a restart limit. Beyond the
+//!   limit, the failure escalates to the parent supervisor, or the child is quarantined.
+//! - A child never has two incarnations at once. The next one starts only after the previous one
+//!   has been fully dropped, even after an abort.
 //! - When a supervisor exits for any reason, its whole subtree is stopped.
 //!
 //! ```
@@ -48,8 +49,9 @@
 //! # }
 //! ```
 //!
-//! The crate does not depend on devices, nodes or leases. Its only state outside a [`System`] is the process's panic hook. It cannot stop a
-//! child that blocks its thread. Such a child is shown as stopping and busy, and is not replaced.
+//! The crate does not depend on devices, nodes or leases. Its only state outside a [`System`] is
+//! the process's panic hook. It cannot stop a child that blocks its thread. Such a child is shown
+//! as stopping and busy, and is not replaced.
 
 // This crate is a public interface.
 #![warn(missing_docs)]
@@ -80,7 +82,9 @@ pub use context::Context;
 pub use decide::{Scope, Verdict, decide};
 pub use exit::{Exit, GaveUp, Panic, Reason};
 pub use intensity::RestartWindow;
-pub use spec::{ChildError, ChildFuture, ChildSpec, OnGiveUp, Restart, Role, Start, Strategy, SupervisorSpec};
+pub use spec::{
+    ChildError, ChildFuture, ChildSpec, OnGiveUp, Restart, Role, Start, Strategy, SupervisorSpec,
+};
 pub use status::{ChildStatus, Kind, MailboxStats, Past, State};
 pub use system::{Root, System};
 

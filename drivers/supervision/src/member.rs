@@ -1,4 +1,5 @@
-//! One child of a [`Group`](crate::group::Group): its lifecycle phase, and what happens after it stops.
+//! One child of a [`Group`](crate::group::Group): its lifecycle phase, and what happens after it
+//! stops.
 //!
 //! ```text
 //!            its turn          ready
@@ -32,7 +33,10 @@ pub(crate) enum Phase {
     /// Started and ready.
     Running,
     /// Being stopped, either on request or because the supervisor detected `failure`.
-    Stopping { failure: Option<Reason>, aborted: bool },
+    Stopping {
+        failure: Option<Reason>,
+        aborted: bool,
+    },
     /// Stopped after a failure, and restarted at this time.
     BackingOff(Instant),
     /// Stopped until a user releases it.
@@ -55,7 +59,9 @@ impl Phase {
             Self::Running => State::Running,
             Self::Stopping { .. } => State::Stopping,
             Self::BackingOff(until) => State::BackingOff { until: *until },
-            Self::Quarantined(reason) => State::Quarantined { reason: Arc::clone(reason) },
+            Self::Quarantined(reason) => State::Quarantined {
+                reason: Arc::clone(reason),
+            },
             Self::Done => State::Stopped,
         }
     }
@@ -74,7 +80,8 @@ pub(crate) enum AfterStop {
     Remove,
 }
 
-/// A child's specification. It refers to the supervisor's specification where possible, to avoid a copy.
+/// A child's specification. It refers to the supervisor's specification where possible, to avoid a
+/// copy.
 #[derive(Clone, Debug)]
 pub(crate) enum SharedSpec {
     /// An initial child, identified by its index in the supervisor's specification.
@@ -115,7 +122,16 @@ pub(crate) struct Member {
 impl Member {
     pub(crate) fn new(spec: SharedSpec, now: Instant) -> Self {
         let window = RestartWindow::default();
-        Self { spec, generation: 0, phase: Phase::Queued, after_stop: None, due: None, window, started: now, failures: 0 }
+        Self {
+            spec,
+            generation: 0,
+            phase: Phase::Queued,
+            after_stop: None,
+            due: None,
+            window,
+            started: now,
+            failures: 0,
+        }
     }
 
     /// Records a start.
@@ -126,7 +142,9 @@ impl Member {
 
     /// Records a failure and returns the delay before the restart.
     pub(crate) fn record_failure(&mut self, now: Instant, jitter: f64) -> Duration {
-        let Some(backoff) = self.spec.backoff else { return Duration::ZERO };
+        let Some(backoff) = self.spec.backoff else {
+            return Duration::ZERO;
+        };
         if now.saturating_duration_since(self.started) >= backoff.stable {
             self.failures = 0;
         }
@@ -142,6 +160,10 @@ impl Member {
 
     /// Returns what happens after the child is stopped because of a sibling that it depends on.
     pub(crate) fn after_group_stop(&self) -> AfterStop {
-        if self.spec.restart == Restart::Temporary { AfterStop::Remove } else { AfterStop::Start }
+        if self.spec.restart == Restart::Temporary {
+            AfterStop::Remove
+        } else {
+            AfterStop::Start
+        }
     }
 }

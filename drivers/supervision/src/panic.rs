@@ -1,8 +1,9 @@
 //! Catches a panic together with its message, location and backtrace.
 //!
-//! The unwind payload contains only the message. Only the panic hook sees the location and the backtrace, so one hook is installed for the
-//! process. It runs on the panicking thread before unwinding. If the thread is inside [`catch`], the hook stores the details in the
-//! thread's [`CATCH_STATE`]. Any other panic is passed to the previous hook.
+//! The unwind payload contains only the message. Only the panic hook sees the location and the
+//! backtrace, so one hook is installed for the process. It runs on the panicking thread before
+//! unwinding. If the thread is inside [`catch`], the hook stores the details in the thread's
+//! [`CATCH_STATE`]. Any other panic is passed to the previous hook.
 //!
 //! This module does not depend on children or tasks.
 
@@ -38,18 +39,26 @@ pub(crate) fn install_hook() {
     });
 }
 
-/// Stores the panic if the thread is inside `catch`. Returns whether reporting it can be left to `catch` and its caller.
+/// Stores the panic if the thread is inside `catch`. Returns whether reporting it can be left to
+/// `catch` and its caller.
 ///
-/// A second panic within one `catch` is stored, but must also be reported immediately. It may come from a destructor during unwinding,
-/// which aborts the process.
+/// A second panic within one `catch` is stored, but must also be reported immediately. It may come
+/// from a destructor during unwinding, which aborts the process.
 fn capture(info: &PanicHookInfo<'_>) -> bool {
-    if !CATCH_STATE.try_with(|state| matches!(*state.borrow(), CatchState::Inside(_))).unwrap_or(false) {
+    if !CATCH_STATE
+        .try_with(|state| matches!(*state.borrow(), CatchState::Inside(_)))
+        .unwrap_or(false)
+    {
         return false;
     }
     let location = info.location().map(ToString::to_string);
-    // Capturing the frames takes microseconds with GCC's unwinder, and milliseconds in a large program with LLVM's.
-    // Symbols are resolved only when the backtrace is displayed.
-    let captured = Panic { message: message(info.payload()), location, backtrace: Some(Backtrace::force_capture()) };
+    // Capturing the frames takes microseconds with GCC's unwinder, and milliseconds in a large
+    // program with LLVM's. Symbols are resolved only when the backtrace is displayed.
+    let captured = Panic {
+        message: message(info.payload()),
+        location,
+        backtrace: Some(Backtrace::force_capture()),
+    };
     match CATCH_STATE.replace(CatchState::Inside(Some(captured))) {
         CatchState::Outside | CatchState::Inside(None) => true,
         CatchState::Inside(Some(_)) => false,
@@ -58,7 +67,8 @@ fn capture(info: &PanicHookInfo<'_>) -> bool {
 
 /// Runs `f` and converts a panic into an error.
 ///
-/// After a panic, the caller must drop everything that `f` modified, because it may be inconsistent.
+/// After a panic, the caller must drop everything that `f` modified, because it may be
+/// inconsistent.
 pub(crate) fn catch<T>(f: impl FnOnce() -> T) -> Result<T, Panic> {
     let outer = CATCH_STATE.replace(CatchState::Inside(None));
     let outcome = panic::catch_unwind(AssertUnwindSafe(f));
@@ -69,18 +79,30 @@ pub(crate) fn catch<T>(f: impl FnOnce() -> T) -> Result<T, Panic> {
     match outcome {
         Ok(value) => {
             if let Some(panic) = captured {
-                // `f` caught the panic itself. The hook suppressed the output, so this is the only report.
-                tracing::warn!(message = panic.message, location = panic.location, "a task caught its own panic");
+                // `f` caught the panic itself. The hook suppressed the output, so this is the only
+                // report.
+                tracing::warn!(
+                    message = panic.message,
+                    location = panic.location,
+                    "a task caught its own panic"
+                );
             }
             Ok(value)
         }
         // A resumed panic bypasses the hook, so the message is taken from its payload.
-        Err(payload) => Err(captured.unwrap_or_else(|| Panic { message: message(&*payload), location: None, backtrace: None })),
+        Err(payload) => Err(captured.unwrap_or_else(|| Panic {
+            message: message(&*payload),
+            location: None,
+            backtrace: None,
+        })),
     }
 }
 
 fn message(payload: &(dyn Any + Send)) -> String {
-    let text = payload.downcast_ref::<&str>().copied().or_else(|| payload.downcast_ref::<String>().map(String::as_str));
+    let text = payload
+        .downcast_ref::<&str>()
+        .copied()
+        .or_else(|| payload.downcast_ref::<String>().map(String::as_str));
     text.unwrap_or("a panic without a message").to_owned()
 }
 
@@ -96,15 +118,28 @@ mod tests {
         let caught = catch(|| panic!("number {number}")).unwrap_err();
         assert_eq!(caught.message, "number 7");
         let location = caught.location.unwrap();
-        assert!(location.contains(&format!("panic.rs:{line}:")), "{location}");
-        assert!(caught.backtrace.unwrap().to_string().contains("panic_is_caught"), "the backtrace names this test");
+        assert!(
+            location.contains(&format!("panic.rs:{line}:")),
+            "{location}"
+        );
+        assert!(
+            caught
+                .backtrace
+                .unwrap()
+                .to_string()
+                .contains("panic_is_caught"),
+            "the backtrace names this test"
+        );
     }
 
     #[test]
     fn a_resumed_panic_keeps_its_message() {
         install_hook();
         let caught = catch(|| panic::resume_unwind(Box::new("from elsewhere"))).unwrap_err();
-        assert_eq!((caught.message.as_str(), caught.location), ("from elsewhere", None));
+        assert_eq!(
+            (caught.message.as_str(), caught.location),
+            ("from elsewhere", None)
+        );
     }
 
     #[test]

@@ -1,8 +1,10 @@
-//! The specifications of supervisors and their children, as plain data. A supervisor can itself be a child.
+//! The specifications of supervisors and their children, as plain data. A supervisor can itself be
+//! a child.
 //!
-//! `intensity` is the tolerated burst of restarts, and `intensity / period` is the sustained rate. The limits of nested supervisors
-//! multiply: under three levels with an intensity of 5, a worker that always fails is started up to 6 * 6 * 6 times before the process
-//! exits. [`SupervisorSpec::check`] rejects inconsistent values.
+//! `intensity` is the tolerated burst of restarts, and `intensity / period` is the sustained rate.
+//! The limits of nested supervisors multiply: under three levels with an intensity of 5, a worker
+//! that always fails is started up to 6 * 6 * 6 times before the process exits.
+//! [`SupervisorSpec::check`] rejects inconsistent values.
 
 use crate::backoff::Backoff;
 use crate::context::Context;
@@ -15,7 +17,8 @@ use std::time::Duration;
 pub type ChildError = Box<dyn std::error::Error + Send + Sync>;
 /// The future of one incarnation of a child.
 pub type ChildFuture = Pin<Box<dyn Future<Output = Result<(), ChildError>> + Send>>;
-/// Creates an incarnation of a child. It is called on the child's own task, so a panic in it is treated as a panic of the child.
+/// Creates an incarnation of a child. It is called on the child's own task, so a panic in it is
+/// treated as a panic of the child.
 pub type Start = Arc<dyn Fn(Context) -> ChildFuture + Send + Sync>;
 
 /// Selects which siblings are restarted together with a child that exited.
@@ -48,18 +51,19 @@ pub enum Restart {
     Permanent,
     /// Only after an abnormal exit.
     Transient,
-    /// Never, not even when its siblings are restarted. The child is removed from the tree when it exits.
+    /// Never, not even when its siblings are restarted. The child is removed from the tree when it
+    /// exits.
     Temporary,
 }
 
 /// What happens to a child that fails more often than the supervisor's intensity allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnGiveUp {
-    /// The supervisor gives up and reports a failure to its parent. Its escalating children share one restart count, because the count
-    /// measures whether this level can fix the fault.
+    /// The supervisor gives up and reports a failure to its parent. Its escalating children share
+    /// one restart count, because the count measures whether this level can fix the fault.
     Escalate,
-    /// The child stays stopped until a user releases it, and the supervisor keeps running. Such a child has its own restart count, so
-    /// failures of its siblings do not count towards its limit.
+    /// The child stays stopped until a user releases it, and the supervisor keeps running. Such a
+    /// child has its own restart count, so failures of its siblings do not count towards its limit.
     Quarantine,
 }
 
@@ -81,12 +85,14 @@ pub struct ChildSpec {
     pub restart: Restart,
     /// How long the child may take to stop before it is aborted. Zero aborts it immediately.
     pub shutdown: Duration,
-    /// How long the child may take from its start to [`Context::ready`]. After that it is aborted, which counts as a failure. This time
-    /// should not include connecting to a device, because a refused connection is a normal state of a running child.
+    /// How long the child may take from its start to [`Context::ready`]. After that it is aborted,
+    /// which counts as a failure. This time should not include connecting to a device, because a
+    /// refused connection is a normal state of a running child.
     pub start_timeout: Duration,
     /// The delays before restarts. With `None`, the child is restarted immediately.
     pub backoff: Option<Backoff>,
-    /// If the last [`Context::progress`] is older than this, the child is aborted and restarted. This counts as a failure.
+    /// If the last [`Context::progress`] is older than this, the child is aborted and restarted.
+    /// This counts as a failure.
     pub hang_after: Option<Duration>,
     /// What happens when the child exceeds the restart limit.
     pub on_give_up: OnGiveUp,
@@ -95,8 +101,8 @@ pub struct ChildSpec {
 }
 
 impl ChildSpec {
-    /// Creates a permanent, escalating worker without backoff. It has 10 s to become ready, and 5 s to stop, which is enough for a disk
-    /// flush or the last response of a slow device.
+    /// Creates a permanent, escalating worker without backoff. It has 10 s to become ready, and 5 s
+    /// to stop, which is enough for a disk flush or the last response of a slow device.
     pub fn worker<F, W>(id: impl Into<Arc<str>>, start: F) -> Self
     where
         F: Fn(Context) -> W + Send + Sync + 'static,
@@ -114,8 +120,8 @@ impl ChildSpec {
         }
     }
 
-    /// Creates a permanent, escalating supervisor child, which is ready when its children are. It has no deadlines of its own, because the
-    /// sum of its children's deadlines bounds it.
+    /// Creates a permanent, escalating supervisor child, which is ready when its children are. It
+    /// has no deadlines of its own, because the sum of its children's deadlines bounds it.
     pub fn supervisor(id: impl Into<Arc<str>>, spec: SupervisorSpec) -> Self {
         Self {
             id: id.into(),
@@ -135,7 +141,8 @@ impl ChildSpec {
 pub struct SupervisorSpec {
     /// Which siblings are restarted together with a child that exited.
     pub strategy: Strategy,
-    /// The maximum number of restarts within `period`. One more quarantines the child or makes the supervisor give up.
+    /// The maximum number of restarts within `period`. One more quarantines the child or makes the
+    /// supervisor give up.
     pub intensity: u32,
     /// The sliding period over which restarts are counted.
     pub period: Duration,

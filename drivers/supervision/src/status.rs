@@ -28,7 +28,8 @@ pub enum State {
         /// The time of the restart.
         until: Instant,
     },
-    /// Asked to stop or aborted, but not exited yet. A child that blocks its thread stays in this state until it yields.
+    /// Asked to stop or aborted, but not exited yet. A child that blocks its thread stays in this
+    /// state until it yields.
     Stopping,
     /// Finished, and not restarted automatically.
     Stopped,
@@ -82,8 +83,9 @@ pub struct ChildStatus {
     /// The number of automatic and manual restarts since the child was added to the tree.
     pub restarts: u64,
     /// The number of restarts in the window that this child's failures count towards. With
-    /// [`OnGiveUp::Quarantine`](crate::OnGiveUp::Quarantine) that is its own window. Otherwise it is the window shared by all escalating
-    /// children of its supervisor. For the root, it is the window of its own children.
+    /// [`OnGiveUp::Quarantine`](crate::OnGiveUp::Quarantine) that is its own window. Otherwise it
+    /// is the window shared by all escalating children of its supervisor. For the root, it is the
+    /// window of its own children.
     pub restarts_in_window: usize,
     /// The restart limit for that window.
     pub intensity: u32,
@@ -91,7 +93,8 @@ pub struct ChildStatus {
     pub last_exit: Option<Arc<Exit>>,
     /// The fill level of the mailbox, if the child has registered a gauge.
     pub mailbox: Option<MailboxStats>,
-    /// When the current poll started, if one is in progress. An old time means that the child blocks its thread.
+    /// When the current poll started, if one is in progress. An old time means that the child
+    /// blocks its thread.
     pub busy_since: Option<Instant>,
     /// When this incarnation last reported progress.
     pub progress_at: Option<Instant>,

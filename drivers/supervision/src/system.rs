@@ -1,7 +1,8 @@
 //! Creates and runs a supervision tree, and inspects and changes it by path.
 //!
-//! There is no lock over the whole tree. A reader copies each supervisor's list of children, and then each status in turn. Every row is
-//! accurate for its child, but the rows are not an atomic snapshot.
+//! There is no lock over the whole tree. A reader copies each supervisor's list of children, and
+//! then each status in turn. Every row is accurate for its child, but the rows are not an atomic
+//! snapshot.
 
 use crate::cell::StatusCell;
 use crate::check::SpecError;
@@ -16,7 +17,8 @@ use std::time::Instant;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-/// A handle for inspecting and changing a tree. Cheap to clone. Handles neither keep the tree running nor prevent it from stopping.
+/// A handle for inspecting and changing a tree. Cheap to clone. Handles neither keep the tree
+/// running nor prevent it from stopping.
 #[derive(Clone)]
 pub struct System(Arc<Shared>);
 
@@ -34,25 +36,41 @@ pub struct Root {
 }
 
 impl Root {
-    /// Runs the tree until `stop` is cancelled and all children have stopped in reverse order. Dropping the future aborts all children.
+    /// Runs the tree until `stop` is cancelled and all children have stopped in reverse order.
+    /// Dropping the future aborts all children.
     ///
     /// # Errors
-    /// Returns [`GaveUp`] if restarts at every level failed to fix a fault. The process should then exit, so that its service manager
-    /// restarts it.
+    /// Returns [`GaveUp`] if restarts at every level failed to fix a fault. The process should then
+    /// exit, so that its service manager restarts it.
     pub async fn run(self, stop: CancellationToken) -> Result<(), GaveUp> {
         let Self { system, spec } = self;
         let root = Arc::clone(&system.0.root);
         root.begin(1, now());
         root.set_state(State::Starting, now());
-        let _stopped = RootStopGuard { system: system.clone() };
+        let _stopped = RootStopGuard {
+            system: system.clone(),
+        };
         let notifier = system.clone();
         let ready = move || {
             root.set_state(State::Running, now());
             notifier.changed();
         };
-        let outcome = tree::supervise(Arc::new(spec), Arc::clone(&system.0.root), system.clone(), stop, ready).await;
-        let reason = outcome.as_ref().map_or_else(|gave_up| Reason::failed(gave_up), |()| Reason::Stopped);
-        system.0.root.record_exit(Exit { at: now(), generation: 1, reason });
+        let outcome = tree::supervise(
+            Arc::new(spec),
+            Arc::clone(&system.0.root),
+            system.clone(),
+            stop,
+            ready,
+        )
+        .await;
+        let reason = outcome
+            .as_ref()
+            .map_or_else(|gave_up| Reason::failed(gave_up), |()| Reason::Stopped);
+        system.0.root.record_exit(Exit {
+            at: now(),
+            generation: 1,
+            reason,
+        });
         outcome
     }
 }
@@ -72,8 +90,8 @@ impl Drop for RootStopGuard {
 impl System {
     /// Creates a tree whose root is called `name`. No child starts until the [`Root`] is run.
     ///
-    /// Also installs a panic hook, once per process. The hook captures the message, location and backtrace of panics in children, and
-    /// passes all other panics to the previous hook.
+    /// Also installs a panic hook, once per process. The hook captures the message, location and
+    /// backtrace of panics in children, and passes all other panics to the previous hook.
     ///
     /// # Errors
     /// Returns a [`SpecError`] if the specification is invalid.
@@ -81,11 +99,16 @@ impl System {
         spec.check()?;
         panic::install_hook();
         let root = Arc::new(StatusCell::root(name.into(), &spec, now()));
-        let system = Self(Arc::new(Shared { root, epoch: now(), changes: watch::Sender::new(0) }));
+        let system = Self(Arc::new(Shared {
+            root,
+            epoch: now(),
+            changes: watch::Sender::new(0),
+        }));
         Ok((system.clone(), Root { system, spec }))
     }
 
-    /// Returns the status of every child, depth first. Each supervisor is followed by its children in start order.
+    /// Returns the status of every child, depth first. Each supervisor is followed by its children
+    /// in start order.
     #[must_use]
     pub fn tree(&self) -> Vec<ChildStatus> {
         let mut rows = Vec::new();
@@ -96,7 +119,8 @@ impl System {
     /// Returns the status of the child at `path`.
     #[must_use]
     pub fn find(&self, path: &str) -> Option<ChildStatus> {
-        self.cell(path).map(|cell| cell.status(path.to_owned(), self.0.epoch, now()))
+        self.cell(path)
+            .map(|cell| cell.status(path.to_owned(), self.0.epoch, now()))
     }
 
     /// Returns the history of the child at `path`.
@@ -105,8 +129,8 @@ impl System {
         self.cell(path).map(|cell| cell.history())
     }
 
-    /// Returns a receiver whose value changes whenever the tree changes, as a hint to read the tree again. A slow reader may skip values,
-    /// but is always notified of the latest change.
+    /// Returns a receiver whose value changes whenever the tree changes, as a hint to read the tree
+    /// again. A slow reader may skip values, but is always notified of the latest change.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changes.subscribe()
@@ -154,9 +178,12 @@ impl System {
         children.release_child(id).await
     }
 
-    /// Splits `path` into a handle to the supervisor and the child's id. Fails for the root, which has no supervisor.
+    /// Splits `path` into a handle to the supervisor and the child's id. Fails for the root, which
+    /// has no supervisor.
     fn split<'a>(&self, path: &'a str) -> Result<(Children, &'a str), CommandError> {
-        let (parent, id) = path.rsplit_once('/').ok_or_else(|| CommandError::NoSuchChild(path.to_owned()))?;
+        let (parent, id) = path
+            .rsplit_once('/')
+            .ok_or_else(|| CommandError::NoSuchChild(path.to_owned()))?;
         Ok((self.children(parent), id))
     }
 
@@ -180,15 +207,31 @@ impl System {
 
     fn cell(&self, path: &str) -> Option<Arc<StatusCell>> {
         let mut ids = path.split('/');
-        let root = Some(&self.0.root).filter(|root| ids.next() == Some(&**root.id())).map(Arc::clone)?;
-        ids.try_fold(root, |cell, id| cell.supervisor()?.children.lock().values().find(|child| &**child.id() == id).map(Arc::clone))
+        let root = Some(&self.0.root)
+            .filter(|root| ids.next() == Some(&**root.id()))
+            .map(Arc::clone)?;
+        ids.try_fold(root, |cell, id| {
+            cell.supervisor()?
+                .children
+                .lock()
+                .values()
+                .find(|child| &**child.id() == id)
+                .map(Arc::clone)
+        })
     }
 
     fn walk(&self, cell: &Arc<StatusCell>, path: String, rows: &mut Vec<ChildStatus>) {
-        let children: Vec<_> =
-            cell.supervisor().map(|supervisor| supervisor.children.lock().values().cloned().collect()).unwrap_or_default();
-        let child_paths: Vec<_> = children.iter().map(|child| (child, format!("{path}/{}", child.id()))).collect();
+        let children: Vec<_> = cell
+            .supervisor()
+            .map(|supervisor| supervisor.children.lock().values().cloned().collect())
+            .unwrap_or_default();
+        let child_paths: Vec<_> = children
+            .iter()
+            .map(|child| (child, format!("{path}/{}", child.id())))
+            .collect();
         rows.push(cell.status(path, self.0.epoch, now()));
-        child_paths.into_iter().for_each(|(child, path)| self.walk(child, path, rows));
+        child_paths
+            .into_iter()
+            .for_each(|(child, path)| self.walk(child, path, rows));
     }
 }

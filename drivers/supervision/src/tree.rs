@@ -1,8 +1,9 @@
-//! The async shell of a supervisor. It spawns, cancels and aborts tasks as the [`Group`] directs, reports events to the group, and
-//! publishes each child's status.
+//! The async shell of a supervisor. It spawns, cancels and aborts tasks as the [`Group`] directs,
+//! reports events to the group, and publishes each child's status.
 //!
-//! A supervisor is one task with one queue of events from its children. It never waits for a particular child. A child that is slow to
-//! start or stop therefore delays neither a sibling's restart nor a command. The group makes all decisions.
+//! A supervisor is one task with one queue of events from its children. It never waits for a
+//! particular child. A child that is slow to start or stop therefore delays neither a sibling's
+//! restart nor a command. The group makes all decisions.
 
 use crate::cell::StatusCell;
 use crate::command::{COMMANDS_MAX, Command, CommandError, CommandKind, Reply};
@@ -24,15 +25,24 @@ use tokio::sync::mpsc;
 use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
-/// An event from a child. An incarnation reports ready at most once and its exit once. The next incarnation starts only after that exit has
-/// been handled. At most two events per child are therefore queued, and the queue needs no other bound.
+/// An event from a child. An incarnation reports ready at most once and its exit once. The next
+/// incarnation starts only after that exit has been handled. At most two events per child are
+/// therefore queued, and the queue needs no other bound.
 pub(crate) enum Event {
-    Ready { key: Key, generation: u64 },
-    Ended { key: Key, generation: u64, reason: Reason },
+    Ready {
+        key: Key,
+        generation: u64,
+    },
+    Ended {
+        key: Key,
+        generation: u64,
+        reason: Reason,
+    },
 }
 
-/// Runs a supervisor until it is asked to stop or gives up. All its children have exited by then. Calls `ready` once the initial children
-/// have been started. Dropping the future aborts the whole subtree.
+/// Runs a supervisor until it is asked to stop or gives up. All its children have exited by then.
+/// Calls `ready` once the initial children have been started. Dropping the future aborts the whole
+/// subtree.
 pub(crate) async fn supervise(
     spec: Arc<SupervisorSpec>,
     cell: Arc<StatusCell>,
@@ -67,8 +77,9 @@ pub(crate) async fn supervise(
     }
 }
 
-/// One timer for all deadlines of a supervisor. It is only ever moved earlier. If it fires for a deadline that has been met, one wakeup is
-/// wasted. Resetting it at each start of a child would instead add timer bookkeeping to every restart.
+/// One timer for all deadlines of a supervisor. It is only ever moved earlier. If it fires for a
+/// deadline that has been met, one wakeup is wasted. Resetting it at each start of a child would
+/// instead add timer bookkeeping to every restart.
 struct DeadlineTimer {
     sleep: Pin<Box<Sleep>>,
     armed_deadline: Option<Instant>,
@@ -76,12 +87,17 @@ struct DeadlineTimer {
 
 impl DeadlineTimer {
     fn new() -> Self {
-        Self { sleep: Box::pin(tokio::time::sleep(Duration::ZERO)), armed_deadline: None }
+        Self {
+            sleep: Box::pin(tokio::time::sleep(Duration::ZERO)),
+            armed_deadline: None,
+        }
     }
 
     /// Waits until `due`, but may return earlier. Waits forever if `due` is `None`.
     async fn wait_until(&mut self, due: Option<Instant>) {
-        let Some(due) = due else { return std::future::pending().await };
+        let Some(due) = due else {
+            return std::future::pending().await;
+        };
         if self.armed_deadline.is_none_or(|deadline| deadline > due) {
             self.sleep.as_mut().reset(due.into());
             self.armed_deadline = Some(due);
@@ -104,17 +120,20 @@ struct Supervisor {
     group: Group,
     children: BTreeMap<Key, Child>,
     keys: BTreeMap<Arc<str>, Key>,
-    /// The replies to send when a child exits, one per waiting caller. The command queue bounds how many arrive at a time.
+    /// The replies to send when a child exits, one per waiting caller. The command queue bounds how
+    /// many arrive at a time.
     waiting: BTreeMap<Key, Vec<Reply>>,
     events: mpsc::UnboundedSender<Event>,
 }
 
 impl Drop for Supervisor {
-    /// Removes the children from the tree listing. Pending commands fail because their queue is dropped with the task.
+    /// Removes the children from the tree listing. Pending commands fail because their queue is
+    /// dropped with the task.
     fn drop(&mut self) {
         if let Some(shared) = self.cell.supervisor() {
             let children = std::mem::take(&mut *shared.children.lock());
-            // The cells may be the last owners of gauges, which run the children's code on drop. Drop them outside the lock.
+            // The cells may be the last owners of gauges, which run the children's code on drop.
+            // Drop them outside the lock.
             drop(children);
         }
     }
@@ -129,16 +148,43 @@ impl Supervisor {
         command_sender: mpsc::Sender<Command>,
     ) -> Self {
         let group = Group::new(&spec, now());
-        let cells: Vec<_> = spec.children.iter().map(|child| Arc::new(StatusCell::child(child, &cell, now()))).collect();
-        // A collected map is densely packed, unlike one built by insertion. That saves a third of the memory for 10,000 children.
-        let children = cells.iter().map(|cell| Child { cell: Arc::clone(cell), task: None }).zip(0..).map(swap).collect();
-        let keys = spec.children.iter().map(|child| Arc::clone(&child.id)).zip(0..).collect();
+        let cells: Vec<_> = spec
+            .children
+            .iter()
+            .map(|child| Arc::new(StatusCell::child(child, &cell, now())))
+            .collect();
+        // A collected map is densely packed, unlike one built by insertion. That saves a third of
+        // the memory for 10,000 children.
+        let children = cells
+            .iter()
+            .map(|cell| Child {
+                cell: Arc::clone(cell),
+                task: None,
+            })
+            .zip(0..)
+            .map(swap)
+            .collect();
+        let keys = spec
+            .children
+            .iter()
+            .map(|child| Arc::clone(&child.id))
+            .zip(0..)
+            .collect();
         if let Some(shared) = cell.supervisor() {
             *shared.children.lock() = cells.into_iter().zip(0..).map(swap).collect();
             *shared.window.lock() = RestartWindow::default();
             *shared.commands.lock() = Some(command_sender);
         }
-        Self { spec, cell, system, group, children, keys, waiting: BTreeMap::new(), events }
+        Self {
+            spec,
+            cell,
+            system,
+            group,
+            children,
+            keys,
+            waiting: BTreeMap::new(),
+            events,
+        }
     }
 
     /// Registers a child that is added at run time.
@@ -154,22 +200,44 @@ impl Supervisor {
     fn handle_event(&mut self, event: Event) {
         match event {
             Event::Ready { key, generation } => self.group.ready(key, generation, now()),
-            Event::Ended { key, generation, reason } => self.group.ended(key, generation, reason, now(), rand::random()),
+            Event::Ended {
+                key,
+                generation,
+                reason,
+            } => self
+                .group
+                .ended(key, generation, reason, now(), rand::random()),
         }
     }
 
     fn tick(&mut self) {
         let children = &self.children;
         let epoch = self.system.epoch();
-        let progress = |key| children.get(&key)?.cell.progress().map(|at| epoch + Duration::from_nanos(at));
+        let progress = |key| {
+            children
+                .get(&key)?
+                .cell
+                .progress()
+                .map(|at| epoch + Duration::from_nanos(at))
+        };
         self.group.tick(now(), progress);
     }
 
     fn outcome(&self, shutdown_reason: &ShutdownReason) -> Result<(), GaveUp> {
         match shutdown_reason.clone() {
             ShutdownReason::Requested => Ok(()),
-            ShutdownReason::GaveUp { child, reason, restarts } => {
-                let gave_up = GaveUp { path: self.cell.path(), child, reason, restarts, period: self.spec.period };
+            ShutdownReason::GaveUp {
+                child,
+                reason,
+                restarts,
+            } => {
+                let gave_up = GaveUp {
+                    path: self.cell.path(),
+                    child,
+                    reason,
+                    restarts,
+                    period: self.spec.period,
+                };
                 tracing::error!(actor = gave_up.path, "{gave_up}");
                 Err(gave_up)
             }
@@ -193,13 +261,18 @@ impl Supervisor {
         if changed {
             self.system.changed();
         }
-        // Reply only after all statuses are published, so that a caller sees a tree that is consistent with the reply.
+        // Reply only after all statuses are published, so that a caller sees a tree that is
+        // consistent with the reply.
         for (reply, result) in replies {
             let _ = reply.send(result);
         }
     }
 
-    fn apply_effect(&mut self, effect: Effect, replies: &mut Vec<(Reply, Result<(), CommandError>)>) {
+    fn apply_effect(
+        &mut self,
+        effect: Effect,
+        replies: &mut Vec<(Reply, Result<(), CommandError>)>,
+    ) {
         match effect {
             Effect::Spawn(key) => self.spawn(key),
             Effect::Cancel(key) => self.with_task(key, |task| task.token.cancel()),
@@ -211,9 +284,19 @@ impl Supervisor {
                 replies.extend(self.take_waiters(key).map(|reply| (reply, Ok(()))));
             }
             Effect::Stuck(key) => {
-                let path = self.children.get(&key).map(|child| child.cell.path()).unwrap_or_default();
-                tracing::error!(actor = path, "aborted task does not exit because it blocks its thread");
-                replies.extend(self.take_waiters(key).map(|reply| (reply, Err(CommandError::Stuck(path.clone())))));
+                let path = self
+                    .children
+                    .get(&key)
+                    .map(|child| child.cell.path())
+                    .unwrap_or_default();
+                tracing::error!(
+                    actor = path,
+                    "aborted task does not exit because it blocks its thread"
+                );
+                replies.extend(
+                    self.take_waiters(key)
+                        .map(|reply| (reply, Err(CommandError::Stuck(path.clone())))),
+                );
             }
             Effect::Removed(key) => {
                 self.remove(key);
@@ -223,7 +306,11 @@ impl Supervisor {
     }
 
     fn with_task(&self, key: Key, action: impl FnOnce(&TaskHandle)) {
-        if let Some(task) = self.children.get(&key).and_then(|child| child.task.as_ref()) {
+        if let Some(task) = self
+            .children
+            .get(&key)
+            .and_then(|child| child.task.as_ref())
+        {
             action(task);
         }
     }
@@ -233,23 +320,38 @@ impl Supervisor {
     }
 
     fn spawn(&mut self, key: Key) {
-        let (Some(member), Some(child)) = (self.group.member(key), self.children.get_mut(&key)) else { return };
+        let (Some(member), Some(child)) = (self.group.member(key), self.children.get_mut(&key))
+        else {
+            return;
+        };
         child.cell.begin(member.generation, now());
         let token = CancellationToken::new();
         let system = self.system.clone();
         let cell = Arc::clone(&child.cell);
         let events = self.events.clone();
-        let context = Context::new(ContextInner { system, cell, key, generation: member.generation, token: token.clone(), events });
+        let context = Context::new(ContextInner {
+            system,
+            cell,
+            key,
+            generation: member.generation,
+            token: token.clone(),
+            events,
+        });
         let start = match &member.spec.role {
             Role::Worker(start) => Arc::clone(start),
             Role::Supervisor(spec) => start_supervisor(Arc::clone(spec)),
         };
         let task = tokio::spawn(Incarnation::new(start, context));
-        child.task = Some(TaskHandle { token, abort: task.abort_handle() });
+        child.task = Some(TaskHandle {
+            token,
+            abort: task.abort_handle(),
+        });
     }
 
     fn publish_state(&self, key: Key) {
-        let (Some(state), Some(child)) = (self.group.state(key), self.children.get(&key)) else { return };
+        let (Some(state), Some(child)) = (self.group.state(key), self.children.get(&key)) else {
+            return;
+        };
         if let State::Quarantined { reason } = &state {
             tracing::error!(actor = child.cell.path(), %reason, "quarantined");
         }
@@ -257,7 +359,9 @@ impl Supervisor {
     }
 
     fn publish_restart_count(&self, key: Key) {
-        let (Some(member), Some(child)) = (self.group.member(key), self.children.get(&key)) else { return };
+        let (Some(member), Some(child)) = (self.group.member(key), self.children.get(&key)) else {
+            return;
+        };
         if child.cell.has_own_window() {
             child.cell.set_window(member.window.clone());
         } else {
@@ -272,7 +376,9 @@ impl Supervisor {
     }
 
     fn record_exit(&mut self, key: Key, generation: u64, reason: Reason) {
-        let Some(child) = self.children.get_mut(&key) else { return };
+        let Some(child) = self.children.get_mut(&key) else {
+            return;
+        };
         child.task = None;
         if reason.is_abnormal() {
             let location = reason.location();
@@ -280,11 +386,17 @@ impl Supervisor {
         } else {
             tracing::debug!(actor = child.cell.path(), generation, "{reason}");
         }
-        child.cell.record_exit(Exit { at: now(), generation, reason });
+        child.cell.record_exit(Exit {
+            at: now(),
+            generation,
+            reason,
+        });
     }
 
     fn remove(&mut self, key: Key) {
-        let Some(child) = self.children.remove(&key) else { return };
+        let Some(child) = self.children.remove(&key) else {
+            return;
+        };
         self.keys.remove(child.cell.id());
         if let Some(shared) = self.cell.supervisor() {
             shared.children.lock().remove(&key);
@@ -297,7 +409,11 @@ fn start_supervisor(spec: Arc<SupervisorSpec>) -> Start {
     Arc::new(move |context: Context| {
         let (spec, cell) = (Arc::clone(&spec), Arc::clone(&context.inner().cell));
         let (system, stop) = (context.system().clone(), context.token().clone());
-        Box::pin(async move { supervise(spec, cell, system, stop, move || context.ready()).await.map_err(ChildError::from) })
+        Box::pin(async move {
+            supervise(spec, cell, system, stop, move || context.ready())
+                .await
+                .map_err(ChildError::from)
+        })
     })
 }
 
@@ -306,12 +422,16 @@ impl Supervisor {
     fn handle_command(&mut self, command: Command) {
         let Command { kind, reply } = command;
         let result = match kind {
-            _ if self.group.is_shutting_down() => Err(CommandError::NoSuchSupervisor(self.cell.path())),
+            _ if self.group.is_shutting_down() => {
+                Err(CommandError::NoSuchSupervisor(self.cell.path()))
+            }
             CommandKind::Start(spec) => self.start(spec),
             CommandKind::Stop(id) => return self.stop(&id, reply),
             CommandKind::Kill(id, reason) => return self.kill(&id, reason, reply),
             CommandKind::Quarantine(id, reason) => return self.quarantine(&id, reason, reply),
-            CommandKind::Restart(id) => self.active_key(&id).map(|key| self.group.restart(key, now())),
+            CommandKind::Restart(id) => self
+                .active_key(&id)
+                .map(|key| self.group.restart(key, now())),
             CommandKind::Release(id) => self.active_key(&id).and_then(|key| self.release(key, &id)),
         };
         self.apply_effects();
@@ -319,7 +439,9 @@ impl Supervisor {
     }
 
     fn start(&mut self, spec: ChildSpec) -> Result<(), CommandError> {
-        self.spec.check_child(&spec).map_err(CommandError::Refused)?;
+        self.spec
+            .check_child(&spec)
+            .map_err(CommandError::Refused)?;
         if self.keys.contains_key(&spec.id) {
             return Err(CommandError::AlreadyThere(self.path_of(&spec.id)));
         }
@@ -339,7 +461,9 @@ impl Supervisor {
 
     fn kill(&mut self, id: &str, reason: Arc<str>, reply: Reply) {
         match self.active_key(id) {
-            Ok(key) if self.group.kill(key, reason, now()) => self.waiting.entry(key).or_default().push(reply),
+            Ok(key) if self.group.kill(key, reason, now()) => {
+                self.waiting.entry(key).or_default().push(reply)
+            }
             Ok(_) => drop(reply.send(Err(CommandError::NotRunning(self.path_of(id))))),
             Err(error) => drop(reply.send(Err(error))),
         }
@@ -349,7 +473,10 @@ impl Supervisor {
         match self.active_key(id) {
             Err(error) => drop(reply.send(Err(error))),
             Ok(key) => {
-                let is_alive = self.group.member(key).is_some_and(|member| member.phase.is_alive());
+                let is_alive = self
+                    .group
+                    .member(key)
+                    .is_some_and(|member| member.phase.is_alive());
                 self.group.quarantine(key, reason, now());
                 if is_alive {
                     self.waiting.entry(key).or_default().push(reply);
@@ -362,8 +489,10 @@ impl Supervisor {
     }
 
     fn release(&mut self, key: Key, id: &str) -> Result<(), CommandError> {
-        let is_quarantined =
-            |member: &Member| matches!(member.phase, Phase::Quarantined(_)) || matches!(member.after_stop, Some(AfterStop::Quarantine(_)));
+        let is_quarantined = |member: &Member| {
+            matches!(member.phase, Phase::Quarantined(_))
+                || matches!(member.after_stop, Some(AfterStop::Quarantine(_)))
+        };
         if !self.group.member(key).is_some_and(is_quarantined) {
             return Err(CommandError::NotQuarantined(self.path_of(id)));
         }
@@ -374,8 +503,13 @@ impl Supervisor {
     /// Returns the key of a child, unless the child is being removed.
     fn active_key(&self, id: &str) -> Result<Key, CommandError> {
         let key = self.keys.get(id).copied();
-        let is_active = |key: &Key| self.group.member(*key).is_some_and(|member| !matches!(member.after_stop, Some(AfterStop::Remove)));
-        key.filter(is_active).ok_or_else(|| CommandError::NoSuchChild(self.path_of(id)))
+        let is_active = |key: &Key| {
+            self.group
+                .member(*key)
+                .is_some_and(|member| !matches!(member.after_stop, Some(AfterStop::Remove)))
+        };
+        key.filter(is_active)
+            .ok_or_else(|| CommandError::NoSuchChild(self.path_of(id)))
     }
 
     fn path_of(&self, id: &str) -> String {

@@ -1,4 +1,5 @@
-//! Runs a private Mosquitto broker on loopback for one test. Mosquitto's command-line clients act as the devices.
+//! Runs a private Mosquitto broker on loopback for one test. Mosquitto's command-line clients act
+//! as the devices.
 
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -30,17 +31,31 @@ pub(crate) struct Subscriber {
 fn program(name: &str) -> Command {
     let mut command = Command::new("setpriv");
     let path = format!("{}:/usr/sbin", std::env::var("PATH").unwrap());
-    command.args(["--pdeathsig", "KILL", name]).env("PATH", path).kill_on_drop(true);
+    command
+        .args(["--pdeathsig", "KILL", name])
+        .env("PATH", path)
+        .kill_on_drop(true);
     command
 }
 
 impl Broker {
-    /// Creates a broker without starting it. It has its own IP address, so that no other test takes its port while it is down.
+    /// Creates a broker without starting it. It has its own IP address, so that no other test takes
+    /// its port while it is down.
     pub(crate) fn new() -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(1);
         let host = format!("127.18.83.{}", NEXT.fetch_add(1, Ordering::Relaxed));
-        let port = TcpListener::bind((host.as_str(), 0)).unwrap().local_addr().unwrap().port().to_string();
-        Self { folder: TempDir::new().unwrap(), host, port, process: None }
+        let port = TcpListener::bind((host.as_str(), 0))
+            .unwrap()
+            .local_addr()
+            .unwrap()
+            .port()
+            .to_string();
+        Self {
+            folder: TempDir::new().unwrap(),
+            host,
+            port,
+            process: None,
+        }
     }
 
     pub(crate) async fn start_anonymous() -> Self {
@@ -49,17 +64,37 @@ impl Broker {
         broker
     }
 
-    /// Starts the broker with these configuration lines. File names in them are relative to the broker's folder.
+    /// Starts the broker with these configuration lines. File names in them are relative to the
+    /// broker's folder.
     pub(crate) async fn start(&mut self, settings: &str) {
-        // If started as root, Mosquitto would switch to a user that cannot read the folder. `user root` has no effect for other users.
-        let file = self.file("conf", &format!("user root\nlog_dest none\nlistener {} {}\n{settings}\n", self.port, self.host));
-        self.process = Some(program("mosquitto").arg("-c").arg(file).current_dir(&self.folder).spawn().unwrap());
+        // If started as root, Mosquitto would switch to a user that cannot read the folder.
+        // `user root` has no effect for other users.
+        let file = self.file(
+            "conf",
+            &format!(
+                "user root\nlog_dest none\nlistener {} {}\n{settings}\n",
+                self.port, self.host
+            ),
+        );
+        self.process = Some(
+            program("mosquitto")
+                .arg("-c")
+                .arg(file)
+                .current_dir(&self.folder)
+                .spawn()
+                .unwrap(),
+        );
         let until_listening = async {
-            while tokio::net::TcpStream::connect(self.address()).await.is_err() {
+            while tokio::net::TcpStream::connect(self.address())
+                .await
+                .is_err()
+            {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(WAIT_TIMEOUT, until_listening).await.expect("mosquitto should be listening (scripts/setup-system.sh installs it)");
+        timeout(WAIT_TIMEOUT, until_listening)
+            .await
+            .expect("mosquitto should be listening (scripts/setup-system.sh installs it)");
     }
 
     pub(crate) async fn kill(&mut self) {
@@ -67,8 +102,19 @@ impl Broker {
     }
 
     pub(crate) fn freeze(&self) {
-        let id = self.process.as_ref().unwrap().id().unwrap().try_into().unwrap();
-        rustix::process::kill_process(rustix::process::Pid::from_raw(id).unwrap(), rustix::process::Signal::STOP).unwrap();
+        let id = self
+            .process
+            .as_ref()
+            .unwrap()
+            .id()
+            .unwrap()
+            .try_into()
+            .unwrap();
+        rustix::process::kill_process(
+            rustix::process::Pid::from_raw(id).unwrap(),
+            rustix::process::Signal::STOP,
+        )
+        .unwrap();
     }
 
     pub(crate) fn address(&self) -> String {
@@ -84,7 +130,15 @@ impl Broker {
     /// Writes the file `passwords` with this one user.
     pub(crate) async fn set_user(&self, user: &str, password: &str) {
         let file = self.file("passwords", &format!("{user}:{password}\n"));
-        assert!(program("mosquitto_passwd").arg("-U").arg(file).status().await.unwrap().success());
+        assert!(
+            program("mosquitto_passwd")
+                .arg("-U")
+                .arg(file)
+                .status()
+                .await
+                .unwrap()
+                .success()
+        );
     }
 
     fn client(&self, name: &str) -> Command {
@@ -94,18 +148,41 @@ impl Broker {
     }
 
     pub(crate) async fn publish(&self, topic: &str, payload: &str) {
-        assert!(self.client("mosquitto_pub").args(["-t", topic, "-m", payload]).status().await.unwrap().success());
+        assert!(
+            self.client("mosquitto_pub")
+                .args(["-t", topic, "-m", payload])
+                .status()
+                .await
+                .unwrap()
+                .success()
+        );
     }
 
     pub(crate) async fn publish_retained(&self, topic: &str, payload: &str) {
-        assert!(self.client("mosquitto_pub").args(["-r", "-t", topic, "-m", payload]).status().await.unwrap().success());
+        assert!(
+            self.client("mosquitto_pub")
+                .args(["-r", "-t", topic, "-m", payload])
+                .status()
+                .await
+                .unwrap()
+                .success()
+        );
     }
 
     /// Starts `mosquitto_sub` with these arguments, and waits until it has subscribed.
     pub(crate) async fn subscribe(&self, args: &[&str]) -> Subscriber {
         self.publish_retained("ready", "ready").await;
-        let mut process = self.client("mosquitto_sub").args(["-t", "ready"]).args(args).stdout(Stdio::piped()).spawn().unwrap();
-        let mut subscriber = Subscriber { lines: BufReader::new(process.stdout.take().unwrap()).lines(), _process: process };
+        let mut process = self
+            .client("mosquitto_sub")
+            .args(["-t", "ready"])
+            .args(args)
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut subscriber = Subscriber {
+            lines: BufReader::new(process.stdout.take().unwrap()).lines(),
+            _process: process,
+        };
         assert!(subscriber.next().await.contains("ready"));
         subscriber
     }
@@ -113,6 +190,10 @@ impl Broker {
 
 impl Subscriber {
     pub(crate) async fn next(&mut self) -> String {
-        timeout(WAIT_TIMEOUT, self.lines.next_line()).await.expect("a message should arrive in time").unwrap().unwrap()
+        timeout(WAIT_TIMEOUT, self.lines.next_line())
+            .await
+            .expect("a message should arrive in time")
+            .unwrap()
+            .unwrap()
     }
 }

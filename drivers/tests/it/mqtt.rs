@@ -3,9 +3,12 @@
 use crate::broker::Broker;
 use crate::support::{Bus, device, name};
 use labkeeper_drivers::driver::Delivery;
-use labkeeper_drivers::{BusOptions, Clock as _, NotSentReason, ProtocolSettings, SystemClock, WriteError, buses, mqtt};
+use labkeeper_drivers::{
+    BusOptions, Clock as _, NotSentReason, ProtocolSettings, SystemClock, WriteError, buses, mqtt,
+};
 use labkeeper_model::site::{
-    Access, ActionSpec, BrokerLogin, DeviceSpec, DriverKind, MqttOnline, MqttReply, MqttRequest, MqttSource, TagSpec,
+    Access, ActionSpec, BrokerLogin, DeviceSpec, DriverKind, MqttOnline, MqttReply, MqttRequest,
+    MqttSource, TagSpec,
 };
 use labkeeper_model::{BadReason, Quality, Sample, UncertainReason, Value};
 use std::sync::Arc;
@@ -15,20 +18,58 @@ use std::time::Duration;
 const STALE: Quality = Quality::Uncertain(UncertainReason::Stale);
 
 fn options_with_access(access: mqtt::BrokerAccess) -> BusOptions {
-    BusOptions { protocols: ProtocolSettings { mqtt: access, ..ProtocolSettings::default() }, ..BusOptions::default() }
+    BusOptions {
+        protocols: ProtocolSettings {
+            mqtt: access,
+            ..ProtocolSettings::default()
+        },
+        ..BusOptions::default()
+    }
 }
 
-/// A weather station. `vent` is a setpoint with readback, `wind` includes a timestamp, and `gust` is an action with a reply.
+/// A weather station. `vent` is a setpoint with readback, `wind` includes a timestamp, and `gust`
+/// is an action with a reply.
 fn weather(broker: &Broker) -> DeviceSpec {
     let some = |text: &str| Some(text.to_owned());
-    let tag = |access, source: MqttSource| TagSpec { access, source: source.into(), ..TagSpec::default() };
-    let vent = MqttSource { topic: some("vent"), publish: some("set/vent"), ..MqttSource::default() };
-    let wind = MqttSource { topic: some("wind"), json: some("/0"), time: some("/1"), ..MqttSource::default() };
-    let reply = Some(MqttReply { topic: "ack".into(), json: some("/id") });
-    let gust = MqttSource { publish: some("set/gust"), payload: some(r#"{"id":"{id}"}"#), reply, ..MqttSource::default() };
-    let gust = TagSpec { action: Some(ActionSpec::default()), ..tag(Access::Write, gust) };
-    let tags = [("vent", tag(Access::ReadWrite, vent)), ("wind", tag(Access::Read, wind)), ("gust", gust)];
-    DeviceSpec { driver: DriverKind::Mqtt, ..device(&broker.address(), 1, "", &tags) }
+    let tag = |access, source: MqttSource| TagSpec {
+        access,
+        source: source.into(),
+        ..TagSpec::default()
+    };
+    let vent = MqttSource {
+        topic: some("vent"),
+        publish: some("set/vent"),
+        ..MqttSource::default()
+    };
+    let wind = MqttSource {
+        topic: some("wind"),
+        json: some("/0"),
+        time: some("/1"),
+        ..MqttSource::default()
+    };
+    let reply = Some(MqttReply {
+        topic: "ack".into(),
+        json: some("/id"),
+    });
+    let gust = MqttSource {
+        publish: some("set/gust"),
+        payload: some(r#"{"id":"{id}"}"#),
+        reply,
+        ..MqttSource::default()
+    };
+    let gust = TagSpec {
+        action: Some(ActionSpec::default()),
+        ..tag(Access::Write, gust)
+    };
+    let tags = [
+        ("vent", tag(Access::ReadWrite, vent)),
+        ("wind", tag(Access::Read, wind)),
+        ("gust", gust),
+    ];
+    DeviceSpec {
+        driver: DriverKind::Mqtt,
+        ..device(&broker.address(), 1, "", &tags)
+    }
 }
 
 fn bus_of(device: DeviceSpec) -> labkeeper_drivers::bus::BusSpec {
@@ -41,7 +82,8 @@ fn start(device: DeviceSpec, options: BusOptions) -> Bus {
 
 async fn start_and_wait_for_reading(device: DeviceSpec, options: BusOptions) -> Bus {
     let bus = start(device, options);
-    bus.wait_for_milestone(|device| device.first_reading_at.is_some()).await;
+    bus.wait_for_milestone(|device| device.first_reading_at.is_some())
+        .await;
     bus
 }
 
@@ -49,12 +91,27 @@ async fn start_and_wait_for_reading(device: DeviceSpec, options: BusOptions) -> 
 fn options_with_lease(is_valid: bool) -> (BusOptions, Arc<AtomicBool>) {
     let lease = Arc::new(AtomicBool::new(is_valid));
     let held = Arc::clone(&lease);
-    let lease_check = Arc::new(move || if held.load(Ordering::SeqCst) { Ok(()) } else { Err("the lease has ended".to_owned()) });
-    (BusOptions { lease_check, ..BusOptions::default() }, lease)
+    let lease_check = Arc::new(move || {
+        if held.load(Ordering::SeqCst) {
+            Ok(())
+        } else {
+            Err("the lease has ended".to_owned())
+        }
+    });
+    (
+        BusOptions {
+            lease_check,
+            ..BusOptions::default()
+        },
+        lease,
+    )
 }
 
 async fn set(bus: &Bus, tag: &str, value: u64) -> Result<Delivery, WriteError> {
-    bus.bus.write(&name("weather"), &name(tag), Value::U64(value), || Ok(())).await.map(|written| written.delivery)
+    bus.bus
+        .write(&name("weather"), &name(tag), Value::U64(value), || Ok(()))
+        .await
+        .map(|written| written.delivery)
 }
 
 fn has_value(value: u64) -> impl Fn(&Sample) -> bool {
@@ -64,7 +121,10 @@ fn has_value(value: u64) -> impl Fn(&Sample) -> bool {
 /// Waits until the device is bad for `reason`, and checks that its last error contains `expected`.
 async fn assert_fails(bus: &mut Bus, reason: BadReason, expected: &str) {
     bus.readings.wait_bad("vent", reason).await;
-    let message = bus.bus.stats().devices[&name("weather")].last_error.clone().unwrap();
+    let message = bus.bus.stats().devices[&name("weather")]
+        .last_error
+        .clone()
+        .unwrap();
     assert!(message.contains(expected), "{message}");
 }
 
@@ -76,18 +136,31 @@ async fn retained_message_is_read_first_and_is_stale_without_a_timestamp() {
     let broker = Broker::start_anonymous().await;
     let now_ms = SystemClock.now().as_millis();
     broker.publish_retained("vent", "1").await;
-    broker.publish_retained("wind", &format!("[7,{now_ms}]")).await;
-    let mut bus = start(DeviceSpec { max_age: Some(Duration::from_secs(300)), ..weather(&broker) }, BusOptions::default());
+    broker
+        .publish_retained("wind", &format!("[7,{now_ms}]"))
+        .await;
+    let mut bus = start(
+        DeviceSpec {
+            max_age: Some(Duration::from_secs(300)),
+            ..weather(&broker)
+        },
+        BusOptions::default(),
+    );
     let first = bus.readings.wait("vent", |_| true).await;
     assert_eq!((first.value, first.quality), (Some(Value::U64(1)), STALE));
-    assert_eq!(bus.readings.wait("wind", has_value(7)).await.quality, Quality::Good);
+    assert_eq!(
+        bus.readings.wait("wind", has_value(7)).await.quality,
+        Quality::Good
+    );
     broker.publish_retained("vent", "2").await;
     assert_eq!(
         bus.readings.wait("vent", has_value(2)).await.quality,
         Quality::Good,
         "a live message is good, even if the broker also retains it"
     );
-    broker.publish("wind", &format!("[8,{}]", now_ms - 301_000)).await;
+    broker
+        .publish("wind", &format!("[8,{}]", now_ms - 301_000))
+        .await;
     assert_eq!(bus.readings.wait("wind", has_value(8)).await.quality, STALE);
 }
 
@@ -103,11 +176,26 @@ async fn message_older_than_a_different_command_is_stale() {
     bus.readings.wait_good("vent").await;
     for (value, quality) in [(0, Quality::Good), (1, STALE), (0, STALE)] {
         set(&bus, "vent", value).await.unwrap();
-        assert_eq!(bus.bus.read(&name("weather"), &name("vent")).await.unwrap().quality, quality, "after {value}");
+        assert_eq!(
+            bus.bus
+                .read(&name("weather"), &name("vent"))
+                .await
+                .unwrap()
+                .quality,
+            quality,
+            "after {value}"
+        );
     }
     broker.publish("vent", "1").await;
     bus.readings.wait("vent", has_value(1)).await;
-    assert_eq!(bus.bus.read(&name("weather"), &name("vent")).await.unwrap().quality, Quality::Good);
+    assert_eq!(
+        bus.bus
+            .read(&name("weather"), &name("vent"))
+            .await
+            .unwrap()
+            .quality,
+        Quality::Good
+    );
 }
 
 #[tokio::test]
@@ -117,16 +205,30 @@ async fn device_is_bad_and_not_written_from_its_last_will_until_it_is_back() {
     }
     let broker = Broker::start_anonymous().await;
     let mut spec = weather(&broker);
-    spec.mqtt.online = vec![MqttOnline { topic: "status".into(), is: "up".into() }];
+    spec.mqtt.online = vec![MqttOnline {
+        topic: "status".into(),
+        is: "up".into(),
+    }];
     let mut bus = start_and_wait_for_reading(spec, BusOptions::default()).await;
-    let device = broker.subscribe(&["--will-topic", "status", "--will-payload", "lost"]).await;
+    let device = broker
+        .subscribe(&["--will-topic", "status", "--will-payload", "lost"])
+        .await;
     broker.publish("vent", "1").await;
     bus.readings.wait_good("vent").await;
     drop(device);
     assert_fails(&mut bus, BadReason::CommFailure, "status reports 'lost'").await;
-    assert!(matches!(set(&bus, "vent", 2).await, Err(WriteError::NotSent(_))));
+    assert!(matches!(
+        set(&bus, "vent", 2).await,
+        Err(WriteError::NotSent(_))
+    ));
     broker.publish("status", "up").await;
-    assert_eq!(bus.readings.wait("vent", |sample| !matches!(sample.quality, Quality::Bad(_))).await.quality, STALE);
+    assert_eq!(
+        bus.readings
+            .wait("vent", |sample| !matches!(sample.quality, Quality::Bad(_)))
+            .await
+            .quality,
+        STALE
+    );
 }
 
 #[tokio::test]
@@ -138,10 +240,14 @@ async fn only_the_owner_requests_the_state() {
     let mut device = broker.subscribe(&["-t", "get"]).await;
     let with_request = |payload: &str| {
         let mut spec = weather(&broker);
-        spec.mqtt.request = Some(MqttRequest { topic: "get".into(), payload: payload.into() });
+        spec.mqtt.request = Some(MqttRequest {
+            topic: "get".into(),
+            payload: payload.into(),
+        });
         spec
     };
-    let _reader = start_and_wait_for_reading(with_request("reader"), options_with_lease(false).0).await;
+    let _reader =
+        start_and_wait_for_reading(with_request("reader"), options_with_lease(false).0).await;
     let _owner = start_and_wait_for_reading(with_request("owner"), BusOptions::default()).await;
     assert_eq!(device.next().await, "owner");
 }
@@ -161,14 +267,31 @@ async fn kept_connection_keeps_its_values_and_misses_no_message() {
     changed.tags.remove("wind");
     let mut bus = bus.replace(bus_of(changed.clone()), async |_| ()).await;
     let first = bus.readings.wait("vent", |_| true).await;
-    assert_eq!((first.value, first.quality), (Some(Value::U64(1)), Quality::Good));
+    assert_eq!(
+        (first.value, first.quality),
+        (Some(Value::U64(1)), Quality::Good)
+    );
 
-    let mut bus = bus.replace(bus_of(changed.clone()), async |_| broker.publish("vent", "2").await).await;
-    assert_eq!(bus.readings.wait("vent", has_value(2)).await.quality, Quality::Good);
+    let mut bus = bus
+        .replace(bus_of(changed.clone()), async |_| {
+            broker.publish("vent", "2").await
+        })
+        .await;
+    assert_eq!(
+        bus.readings.wait("vent", has_value(2)).await.quality,
+        Quality::Good
+    );
 
     bus.stop().await;
-    let first = start(changed, options).readings.wait("vent", |_| true).await;
-    assert_eq!((first.value, first.quality), (Some(Value::U64(1)), STALE), "a new connection has only the retained message");
+    let first = start(changed, options)
+        .readings
+        .wait("vent", |_| true)
+        .await;
+    assert_eq!(
+        (first.value, first.quality),
+        (Some(Value::U64(1)), STALE),
+        "a new connection has only the retained message"
+    );
 }
 
 #[tokio::test]
@@ -182,8 +305,17 @@ async fn reset_closes_a_kept_connection_that_no_bus_has_taken() {
     broker.publish_retained("vent", "1").await;
     bus.readings.wait_good("vent").await;
 
-    let first = bus.replace(bus_of(weather(&broker)), async |kept| *kept = None).await.readings.wait("vent", |_| true).await;
-    assert_eq!((first.value, first.quality), (Some(Value::U64(1)), STALE), "a new connection has only the retained message");
+    let first = bus
+        .replace(bus_of(weather(&broker)), async |kept| *kept = None)
+        .await
+        .readings
+        .wait("vent", |_| true)
+        .await;
+    assert_eq!(
+        (first.value, first.quality),
+        (Some(Value::U64(1)), STALE),
+        "a new connection has only the retained message"
+    );
 }
 
 #[tokio::test]
@@ -192,11 +324,29 @@ async fn command_expires_is_not_retained_and_needs_its_own_reply() {
         return;
     }
     let broker = Broker::start_anonymous().await;
-    let bus = start_and_wait_for_reading(DeviceSpec { timeout: Duration::from_secs(2), ..weather(&broker) }, BusOptions::default()).await;
-    let mut device = broker.subscribe(&["-t", "set/#", "--retain-as-published", "-F", "qos=%q retained=%r expires=%E %p"]).await;
+    let bus = start_and_wait_for_reading(
+        DeviceSpec {
+            timeout: Duration::from_secs(2),
+            ..weather(&broker)
+        },
+        BusOptions::default(),
+    )
+    .await;
+    let mut device = broker
+        .subscribe(&[
+            "-t",
+            "set/#",
+            "--retain-as-published",
+            "-F",
+            "qos=%q retained=%r expires=%E %p",
+        ])
+        .await;
     assert_eq!(set(&bus, "vent", 3).await, Ok(Delivery::Forwarded));
     // The broker subtracts one second if a second boundary has passed in the meantime.
-    assert_eq!(device.next().await.replace("expires=0", "expires=1"), "qos=1 retained=0 expires=1 3");
+    assert_eq!(
+        device.next().await.replace("expires=0", "expires=1"),
+        "qos=1 retained=0 expires=1 3"
+    );
 
     let reply = async {
         let command = device.next().await;
@@ -212,8 +362,15 @@ async fn command_expires_is_not_retained_and_needs_its_own_reply() {
         broker.publish("ack", &first_reply).await;
     };
     let (outcome, ()) = tokio::join!(set(&bus, "gust", 1), repeat);
-    assert!(matches!(&outcome, Err(WriteError::MayHaveReached(error)) if error.to_string().contains("no reply")), "{outcome:?}");
-    assert_eq!(bus.bus.stats().connects, 1, "the other devices at the broker keep their values");
+    assert!(
+        matches!(&outcome, Err(WriteError::MayHaveReached(error)) if error.to_string().contains("no reply")),
+        "{outcome:?}"
+    );
+    assert_eq!(
+        bus.bus.stats().connects,
+        1,
+        "the other devices at the broker keep their values"
+    );
 }
 
 #[tokio::test]
@@ -225,7 +382,10 @@ async fn dead_or_frozen_broker_is_reported_and_subscriptions_are_restored() {
     let mut bus = start_and_wait_for_reading(weather(&broker), BusOptions::default()).await;
     broker.kill().await;
     assert_fails(&mut bus, BadReason::CommFailure, &broker.address()).await;
-    assert!(matches!(set(&bus, "vent", 1).await, Err(WriteError::NotSent(_))));
+    assert!(matches!(
+        set(&bus, "vent", 1).await,
+        Err(WriteError::NotSent(_))
+    ));
     broker.start("allow_anonymous true").await;
     broker.publish_retained("vent", "5").await;
     bus.readings.wait("vent", has_value(5)).await;
@@ -239,21 +399,52 @@ async fn tls_and_password_login_work_and_rejections_are_reported() {
         return;
     }
     let mut broker = Broker::new();
-    let [broker_certificate, foreign_certificate] = [(); 2].map(|()| rcgen::generate_simple_self_signed([broker.host.clone()]).unwrap());
-    let (trusted, other) = (broker.file("cert", &broker_certificate.cert.pem()), broker.file("other", &foreign_certificate.cert.pem()));
+    let [broker_certificate, foreign_certificate] =
+        [(); 2].map(|()| rcgen::generate_simple_self_signed([broker.host.clone()]).unwrap());
+    let (trusted, other) = (
+        broker.file("cert", &broker_certificate.cert.pem()),
+        broker.file("other", &foreign_certificate.cert.pem()),
+    );
     broker.file("key", &broker_certificate.signing_key.serialize_pem());
     broker.file("rights", "user lab\ntopic read #\n");
     broker.set_user("lab", "s3cret").await;
-    broker.start("certfile cert\nkeyfile key\npassword_file passwords\nacl_file rights").await;
+    broker
+        .start("certfile cert\nkeyfile key\npassword_file passwords\nacl_file rights")
+        .await;
     let mut spec = weather(&broker);
-    spec.mqtt.login = BrokerLogin { user: Some("lab".into()), password: None, tls: true };
-    let options_for = |password: &str, file: &std::path::Path| {
-        options_with_access(mqtt::BrokerAccess { certificates: Some(file.into()), ..mqtt::BrokerAccess::with_password(password.into()) })
+    spec.mqtt.login = BrokerLogin {
+        user: Some("lab".into()),
+        password: None,
+        tls: true,
     };
-    assert_fails(&mut start(spec.clone(), options_for("s3cret", &other)), BadReason::CommFailure, "invalid peer certificate").await;
-    assert_fails(&mut start(spec.clone(), options_for("secret", &trusted)), BadReason::Configuration, "mqtt_password_file").await;
-    let outcome = set(&start_and_wait_for_reading(spec, options_for("s3cret", &trusted)).await, "vent", 1).await;
-    assert!(matches!(&outcome, Err(WriteError::Refused(error)) if error.to_string().contains("set/vent: not authorized")), "{outcome:?}");
+    let options_for = |password: &str, file: &std::path::Path| {
+        options_with_access(mqtt::BrokerAccess {
+            certificates: Some(file.into()),
+            ..mqtt::BrokerAccess::with_password(password.into())
+        })
+    };
+    assert_fails(
+        &mut start(spec.clone(), options_for("s3cret", &other)),
+        BadReason::CommFailure,
+        "invalid peer certificate",
+    )
+    .await;
+    assert_fails(
+        &mut start(spec.clone(), options_for("secret", &trusted)),
+        BadReason::Configuration,
+        "mqtt_password_file",
+    )
+    .await;
+    let outcome = set(
+        &start_and_wait_for_reading(spec, options_for("s3cret", &trusted)).await,
+        "vent",
+        1,
+    )
+    .await;
+    assert!(
+        matches!(&outcome, Err(WriteError::Refused(error)) if error.to_string().contains("set/vent: not authorized")),
+        "{outcome:?}"
+    );
 }
 
 #[tokio::test]
@@ -262,8 +453,16 @@ async fn setpoint_without_a_subscriber_is_rejected() {
         return;
     }
     let broker = Broker::start_anonymous().await;
-    let outcome = set(&start_and_wait_for_reading(weather(&broker), BusOptions::default()).await, "vent", 1).await;
-    assert!(matches!(&outcome, Err(WriteError::Refused(error)) if error.to_string().contains("no client is subscribed")), "{outcome:?}");
+    let outcome = set(
+        &start_and_wait_for_reading(weather(&broker), BusOptions::default()).await,
+        "vent",
+        1,
+    )
+    .await;
+    assert!(
+        matches!(&outcome, Err(WriteError::Refused(error)) if error.to_string().contains("no client is subscribed")),
+        "{outcome:?}"
+    );
 }
 
 #[tokio::test]
@@ -273,15 +472,32 @@ async fn successor_disconnects_the_old_owner_which_then_only_reads() {
     }
     let broker = Broker::start_anonymous().await;
     let mut device = broker.subscribe(&["-t", "set/#"]).await;
-    let ((old, old_lease), (new, new_lease)) = (options_with_lease(true), options_with_lease(false));
-    let (mut old, new) = (start_and_wait_for_reading(weather(&broker), old).await, start_and_wait_for_reading(weather(&broker), new).await);
-    let other_site = options_with_access(mqtt::BrokerAccess { site: 2, ..mqtt::BrokerAccess::default() });
+    let ((old, old_lease), (new, new_lease)) =
+        (options_with_lease(true), options_with_lease(false));
+    let (mut old, new) = (
+        start_and_wait_for_reading(weather(&broker), old).await,
+        start_and_wait_for_reading(weather(&broker), new).await,
+    );
+    let other_site = options_with_access(mqtt::BrokerAccess {
+        site: 2,
+        ..mqtt::BrokerAccess::default()
+    });
     let other_site = start_and_wait_for_reading(weather(&broker), other_site).await;
-    let other_segment = start_and_wait_for_reading(DeviceSpec { segment: name("hall"), ..weather(&broker) }, BusOptions::default()).await;
+    let other_segment = start_and_wait_for_reading(
+        DeviceSpec {
+            segment: name("hall"),
+            ..weather(&broker)
+        },
+        BusOptions::default(),
+    )
+    .await;
     set(&old, "vent", 1).await.unwrap();
 
     old_lease.store(false, Ordering::SeqCst);
-    assert!(matches!(set(&old, "vent", 9).await, Err(WriteError::NotSent(NotSentReason::Guard(_)))));
+    assert!(matches!(
+        set(&old, "vent", 9).await,
+        Err(WriteError::NotSent(NotSentReason::Guard(_)))
+    ));
     new_lease.store(true, Ordering::SeqCst);
     old.readings.wait_bad("vent", BadReason::CommFailure).await;
     broker.publish_retained("vent", "1").await;
@@ -307,7 +523,10 @@ async fn late_write_of_an_owner_frozen_between_check_and_send_is_not_delivered()
     let (old, lease) = options_with_lease(true);
     let (frozen, mut is_frozen) = tokio::sync::mpsc::unbounded_channel();
     let (thaw, thawed) = std::sync::mpsc::channel();
-    let (check, thawed) = (Arc::clone(&old.lease_check), parking_lot::Mutex::new(thawed));
+    let (check, thawed) = (
+        Arc::clone(&old.lease_check),
+        parking_lot::Mutex::new(thawed),
+    );
     let lease_check = Arc::new(move || {
         let result = check();
         if IS_LAST_CHECK.take() {
@@ -330,8 +549,14 @@ async fn late_write_of_an_owner_frozen_between_check_and_send_is_not_delivered()
         new
     };
     let (weather, vent) = (name("weather"), name("vent"));
-    let (late, new) = tokio::join!(old.bus.write(&weather, &vent, Value::U64(1), guard), takeover);
+    let (late, new) = tokio::join!(
+        old.bus.write(&weather, &vent, Value::U64(1), guard),
+        takeover
+    );
     set(&new, "vent", 3).await.unwrap();
     assert_eq!([device.next().await, device.next().await], ["2", "3"]);
-    assert!(matches!(late, Err(WriteError::MayHaveReached(_))), "the frame was sent: {late:?}");
+    assert!(
+        matches!(late, Err(WriteError::MayHaveReached(_))),
+        "the frame was sent: {late:?}"
+    );
 }

@@ -10,12 +10,21 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 
 fn two_units() -> Rig {
-    rig(&[("heater", 1), ("pump", 2)], 100, 1_000, BusOptions::default())
+    rig(
+        &[("heater", 1), ("pump", 2)],
+        100,
+        1_000,
+        BusOptions::default(),
+    )
 }
 
 fn write_priority(rig: &Rig, device: &str) -> JoinHandle<Result<(), WriteError>> {
     let (bus, device) = (rig.bus.clone(), name(device));
-    tokio::spawn(async move { bus.write_priority(&device, &name("a"), Value::U64(0), None, || Ok(())).await.map(drop) })
+    tokio::spawn(async move {
+        bus.write_priority(&device, &name("a"), Value::U64(0), None, || Ok(()))
+            .await
+            .map(drop)
+    })
 }
 
 #[tokio::test(start_paused = true)]
@@ -26,7 +35,11 @@ async fn priority_write_overtakes_a_full_queue() {
     let _queued: Vec<_> = (0..2 * QUEUE_LEN).map(|_| rig.write("heater")).collect();
     advance(1).await;
     assert_eq!(write_priority(&rig, "heater").await.unwrap(), Ok(()));
-    assert!(rig.script.count("write") <= 3, "{:?}", rig.script.since(1_000));
+    assert!(
+        rig.script.count("write") <= 3,
+        "{:?}",
+        rig.script.since(1_000)
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -35,9 +48,15 @@ async fn priority_write_needs_no_first_reading_and_ignores_the_backoff() {
     rig.script.set(1, UnitBehavior::Dead);
     let _task = rig.run();
     advance(60_000).await;
-    assert!(matches!(write_priority(&rig, "heater").await.unwrap(), Err(WriteError::MayHaveReached(_))));
+    assert!(matches!(
+        write_priority(&rig, "heater").await.unwrap(),
+        Err(WriteError::MayHaveReached(_))
+    ));
     rig.script.set(1, UnitBehavior::Healthy);
-    assert!(matches!(rig.write("heater").await.unwrap(), Err(WriteError::NotSent(_))));
+    assert!(matches!(
+        rig.write("heater").await.unwrap(),
+        Err(WriteError::NotSent(_))
+    ));
     assert_eq!(write_priority(&rig, "heater").await.unwrap(), Ok(()));
 }
 
@@ -49,29 +68,56 @@ async fn dead_device_does_not_block_its_neighbour() {
     let _waiting: Vec<_> = (0..100).map(|_| write_priority(&rig, "heater")).collect();
     advance(20_000).await;
     assert_eq!(write_priority(&rig, "pump").await.unwrap(), Ok(()));
-    assert!(rig.script.count("write") < 12 && rig.script.count("read") > 80, "{:?}", rig.script.since(0));
+    assert!(
+        rig.script.count("write") < 12 && rig.script.count("read") > 80,
+        "{:?}",
+        rig.script.since(0)
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn bus_without_a_task_serves_the_lane_without_polling() {
     let rig = two_units();
     drop(rig.factory.task(Arc::new(|| ())));
-    assert_eq!(write_priority(&rig, "heater").await.unwrap(), Err(WriteError::NotSent(NotSentReason::Stopped)));
-    assert!(rig.factory.priority_run().is_none(), "an abandoned job leaves the lane");
+    assert_eq!(
+        write_priority(&rig, "heater").await.unwrap(),
+        Err(WriteError::NotSent(NotSentReason::Stopped))
+    );
+    assert!(
+        rig.factory.priority_run().is_none(),
+        "an abandoned job leaves the lane"
+    );
     let write = write_priority(&rig, "heater");
     advance(1).await;
     let run = rig.factory.priority_run().unwrap();
-    assert!(rig.factory.priority_run().is_none(), "a bus has one connection");
+    assert!(
+        rig.factory.priority_run().is_none(),
+        "a bus has one connection"
+    );
     run.await;
     assert_eq!(write.await.unwrap(), Ok(()));
-    assert_eq!(["write", "read"].map(|operation| rig.script.count(operation)), [1, 0]);
+    assert_eq!(
+        ["write", "read"].map(|operation| rig.script.count(operation)),
+        [1, 0]
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn priority_write_needs_the_lease() {
-    let rig = rig(&[("heater", 1)], 100, 1_000, BusOptions { lease_check: Arc::new(|| Err("no lease".into())), ..BusOptions::default() });
+    let rig = rig(
+        &[("heater", 1)],
+        100,
+        1_000,
+        BusOptions {
+            lease_check: Arc::new(|| Err("no lease".into())),
+            ..BusOptions::default()
+        },
+    );
     let _task = rig.run();
-    assert!(matches!(write_priority(&rig, "heater").await.unwrap(), Err(WriteError::NotSent(_))));
+    assert!(matches!(
+        write_priority(&rig, "heater").await.unwrap(),
+        Err(WriteError::NotSent(_))
+    ));
     assert_eq!(rig.script.count("write"), 0);
 }
 
@@ -88,5 +134,11 @@ async fn interruption_ends_a_slow_poll_and_spares_the_priority_write() {
     }
     assert!(write.is_finished(), "{:?}", rig.script.since(0));
     assert_eq!(write.await.unwrap(), Ok(()));
-    assert!(rig.script.since(1_000).iter().all(|(_, operation)| !operation.starts_with("read")), "a late response may still arrive");
+    assert!(
+        rig.script
+            .since(1_000)
+            .iter()
+            .all(|(_, operation)| !operation.starts_with("read")),
+        "a late response may still arrive"
+    );
 }

@@ -1,4 +1,5 @@
-//! Tests that the handles of a bus stay valid when its task fails and is restarted. The supervisor relies on this.
+//! Tests that the handles of a bus stay valid when its task fails and is restarted. The supervisor
+//! relies on this.
 
 use crate::rig::{Rig, advance, rig};
 use crate::scripted::UnitBehavior;
@@ -11,7 +12,12 @@ use tokio::time::Instant;
 const STOPPED: WriteError = WriteError::NotSent(NotSentReason::Stopped);
 
 fn two_units() -> Rig {
-    rig(&[("bad", 1), ("healthy", 2)], 100, 1_000, BusOptions::default())
+    rig(
+        &[("bad", 1), ("healthy", 2)],
+        100,
+        1_000,
+        BusOptions::default(),
+    )
 }
 
 #[tokio::test(start_paused = true)]
@@ -21,21 +27,45 @@ async fn panic_fails_pending_commands_and_the_next_task_continues() {
     advance(1_005).await;
     let (milestones, requests) = (rig.bus.milestones(), rig.bus.stats().requests);
     rig.script.set(1, UnitBehavior::Panic);
-    // A poll of the other unit is in flight. The write to "bad" runs next, and the driver panics on it.
+    // A poll of the other unit is in flight. The write to "bad" runs next, and the driver panics on
+    // it.
     let (sent, waiting) = (rig.write("bad"), rig.write("healthy"));
     assert!(task.await.unwrap_err().is_panic());
-    assert!(matches!(sent.await.unwrap(), Err(WriteError::MayHaveReached(_))), "the frame had been sent");
+    assert!(
+        matches!(sent.await.unwrap(), Err(WriteError::MayHaveReached(_))),
+        "the frame had been sent"
+    );
     assert_eq!(waiting.await.unwrap(), Err(STOPPED));
-    assert_eq!(rig.write("healthy").await.unwrap(), Err(STOPPED), "no task is running");
-    assert_eq!(rig.script.count("dropped"), 1, "the driver and its connection were dropped");
-    assert_eq!(rig.bus.write_records().len(), 1, "the trace contains the interrupted write");
+    assert_eq!(
+        rig.write("healthy").await.unwrap(),
+        Err(STOPPED),
+        "no task is running"
+    );
+    assert_eq!(
+        rig.script.count("dropped"),
+        1,
+        "the driver and its connection were dropped"
+    );
+    assert_eq!(
+        rig.bus.write_records().len(),
+        1,
+        "the trace contains the interrupted write"
+    );
 
     rig.script.set(1, UnitBehavior::Healthy);
     let _task = rig.run();
-    assert_eq!(rig.write("healthy").await.unwrap().map(|_| ()), Ok(()), "the same owner has already read the device");
+    assert_eq!(
+        rig.write("healthy").await.unwrap().map(|_| ()),
+        Ok(()),
+        "the same owner has already read the device"
+    );
     advance(1_000).await;
     assert_eq!(rig.bus.milestones(), milestones);
-    assert!(rig.bus.stats().requests > requests + 15, "the counters continue: {:?}", rig.bus.stats());
+    assert!(
+        rig.bus.stats().requests > requests + 15,
+        "the counters continue: {:?}",
+        rig.bus.stats()
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,7 +98,10 @@ async fn an_idle_bus_reports_progress_every_second() {
         count.fetch_add(1, Ordering::SeqCst);
     }));
     advance(60_500).await;
-    assert!((60..70).contains(&progress_reports.load(Ordering::SeqCst)), "{progress_reports:?}");
+    assert!(
+        (60..70).contains(&progress_reports.load(Ordering::SeqCst)),
+        "{progress_reports:?}"
+    );
     assert_eq!(rig.script.count("read"), 1);
 }
 

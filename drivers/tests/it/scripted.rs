@@ -1,7 +1,9 @@
 //! A scripted driver. The test controls its behaviour, and it logs each operation with its time.
 
 use labkeeper_drivers::driver::{Pushed, ReadRequest, Reading, WriteRequest};
-use labkeeper_drivers::{BusSpec, Delivery, Driver, DriverError, NotSentReason, SendPermit, WriteError};
+use labkeeper_drivers::{
+    BusSpec, Delivery, Driver, DriverError, NotSentReason, SendPermit, WriteError,
+};
 use labkeeper_model::Value;
 use labkeeper_model::site::DeviceSpec;
 use std::collections::BTreeMap;
@@ -35,8 +37,8 @@ struct ScriptState {
     backlog: u64,
 }
 
-/// The state that a test shares with its drivers: their behaviour, and a log of their operations. Log times are in milliseconds since the
-/// script was created.
+/// The state that a test shares with its drivers: their behaviour, and a log of their operations.
+/// Log times are in milliseconds since the script was created.
 #[derive(Clone, Debug)]
 pub(crate) struct Script {
     inner: Arc<Mutex<ScriptState>>,
@@ -46,7 +48,10 @@ pub(crate) struct Script {
 impl Script {
     /// Creates a script in which every request takes `latency`.
     pub(crate) fn new(latency: Duration) -> Self {
-        let script = Self { inner: Arc::default(), began: Instant::now() };
+        let script = Self {
+            inner: Arc::default(),
+            began: Instant::now(),
+        };
         script.set_latency(latency);
         script
     }
@@ -89,7 +94,12 @@ impl Script {
     }
 
     pub(crate) fn driver(&self, spec: &BusSpec) -> ScriptedDriver {
-        ScriptedDriver { script: self.clone(), devices: spec.devices.values().cloned().collect(), connected: false, undelivered: vec![] }
+        ScriptedDriver {
+            script: self.clone(),
+            devices: spec.devices.values().cloned().collect(),
+            connected: false,
+            undelivered: vec![],
+        }
     }
 
     pub(crate) fn set(&self, unit: u8, behavior: UnitBehavior) {
@@ -103,12 +113,25 @@ impl Script {
 
     /// Returns the operations at or after `from` milliseconds.
     pub(crate) fn since(&self, from: u64) -> Vec<(u64, String)> {
-        self.inner.lock().unwrap().log.iter().filter(|(at, _)| *at >= from).cloned().collect()
+        self.inner
+            .lock()
+            .unwrap()
+            .log
+            .iter()
+            .filter(|(at, _)| *at >= from)
+            .cloned()
+            .collect()
     }
 
     /// Counts the operations whose text starts with `prefix`.
     pub(crate) fn count(&self, prefix: &str) -> usize {
-        self.inner.lock().unwrap().log.iter().filter(|(_, operation)| operation.starts_with(prefix)).count()
+        self.inner
+            .lock()
+            .unwrap()
+            .log
+            .iter()
+            .filter(|(_, operation)| operation.starts_with(prefix))
+            .count()
     }
 }
 
@@ -122,12 +145,24 @@ pub(crate) struct ScriptedDriver {
 impl ScriptedDriver {
     fn record(&self, verb: &str, device: usize, tag: usize) {
         let device = &self.devices[device];
-        self.script.record(format!("{verb} {} of {}", device.tags.values().nth(tag).unwrap().source, device.unit_id));
+        self.script.record(format!(
+            "{verb} {} of {}",
+            device.tags.values().nth(tag).unwrap().source,
+            device.unit_id
+        ));
     }
 
     async fn request(&mut self, device: usize) -> Result<(), DriverError> {
         let target = &self.devices[device];
-        let behavior = self.script.inner.lock().unwrap().behaviors.get(&target.unit_id).copied().unwrap_or_default();
+        let behavior = self
+            .script
+            .inner
+            .lock()
+            .unwrap()
+            .behaviors
+            .get(&target.unit_id)
+            .copied()
+            .unwrap_or_default();
         match behavior {
             UnitBehavior::Healthy => tokio::time::sleep(self.script.latency()).await,
             UnitBehavior::Dead => {
@@ -146,8 +181,23 @@ impl Driver for ScriptedDriver {
     type Query = ();
 
     fn plan(&self, device: usize, tags: &[usize]) -> Vec<ReadRequest<()>> {
-        let is_polled = |tag: &&usize| self.devices[device].tags.values().nth(**tag).unwrap().source.mqtt().is_none();
-        tags.iter().filter(is_polled).map(|tag| ReadRequest { query: (), tags: vec![*tag] }).collect()
+        let is_polled = |tag: &&usize| {
+            self.devices[device]
+                .tags
+                .values()
+                .nth(**tag)
+                .unwrap()
+                .source
+                .mqtt()
+                .is_none()
+        };
+        tags.iter()
+            .filter(is_polled)
+            .map(|tag| ReadRequest {
+                query: (),
+                tags: vec![*tag],
+            })
+            .collect()
     }
 
     async fn connect(&mut self) -> Result<(), DriverError> {
@@ -165,16 +215,30 @@ impl Driver for ScriptedDriver {
         false
     }
 
-    async fn read(&mut self, device: usize, request: &ReadRequest<()>) -> Result<Vec<Reading>, DriverError> {
+    async fn read(
+        &mut self,
+        device: usize,
+        request: &ReadRequest<()>,
+    ) -> Result<Vec<Reading>, DriverError> {
         self.record("read", device, request.tags[0]);
         self.request(device).await?;
-        if self.script.inner.lock().unwrap().ignored_tags.contains(&request.tags[0]) {
+        if self
+            .script
+            .inner
+            .lock()
+            .unwrap()
+            .ignored_tags
+            .contains(&request.tags[0])
+        {
             tokio::time::sleep(self.devices[device].timeout).await;
             self.connected = false;
             return Err(DriverError::timeout("no answer"));
         }
         if self.script.inner.lock().unwrap().rejected_tag == Some(request.tags[0]) {
-            return Err(DriverError::Refused { narrower_may_work: true, message: "no such address".into() });
+            return Err(DriverError::Refused {
+                narrower_may_work: true,
+                message: "no such address".into(),
+            });
         }
         Ok(vec![Reading::Value(Value::U64(0))])
     }
@@ -185,7 +249,12 @@ impl Driver for ScriptedDriver {
 
     fn discard_updates(&mut self) {
         let count = self.script.inner.lock().unwrap().backlog;
-        self.undelivered.extend((count > 0).then_some(Pushed::Dropped { device: 0, tag: 0, count }));
+        self.undelivered
+            .extend((count > 0).then_some(Pushed::Dropped {
+                device: 0,
+                tag: 0,
+                count,
+            }));
     }
 
     fn take_undelivered(&mut self) -> Vec<Pushed> {
@@ -203,17 +272,30 @@ impl Driver for ScriptedDriver {
             return Ok(vec![]);
         }
         let updates = std::mem::take(&mut self.script.inner.lock().unwrap().pushed);
-        if updates.is_empty() { std::future::pending().await } else { Ok(updates) }
+        if updates.is_empty() {
+            std::future::pending().await
+        } else {
+            Ok(updates)
+        }
     }
 
-    async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
+    async fn write(
+        &mut self,
+        request: &WriteRequest,
+        permit: &Arc<SendPermit>,
+    ) -> Result<Delivery, WriteError> {
         tokio::time::sleep(self.script.send_delay()).await;
         if !permit.check() {
-            return Err(WriteError::NotSent(NotSentReason::Guard(permit.refusal().unwrap().to_owned())));
+            return Err(WriteError::NotSent(NotSentReason::Guard(
+                permit.refusal().unwrap().to_owned(),
+            )));
         }
         self.record("write", request.device, request.tag);
         permit.mark_sent();
-        self.request(request.device).await.map(|()| Delivery::Confirmed).map_err(WriteError::after_sending)
+        self.request(request.device)
+            .await
+            .map(|()| Delivery::Confirmed)
+            .map_err(WriteError::after_sending)
     }
 
     fn close(&mut self) {

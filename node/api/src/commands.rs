@@ -1,4 +1,5 @@
-//! Handles setpoints and actions from clients: commits each command to the Raft log and waits for the requested wait level.
+//! Handles setpoints and actions from clients: commits each command to the Raft log and waits for
+//! the requested wait level.
 
 use crate::commit::{ProposalSlot, Proposals};
 use crate::error::ApiError;
@@ -10,7 +11,9 @@ use labkeeper_host::clock;
 use labkeeper_machine::log_command::LogCommand;
 use labkeeper_machine::reply::Reply;
 use labkeeper_machine::state::TagCommand;
-use labkeeper_machine::{ActionRequest, ActionSender, FeatureLevel, Machine, Operation, RequestOrigin};
+use labkeeper_machine::{
+    ActionRequest, ActionSender, FeatureLevel, Machine, Operation, RequestOrigin,
+};
 use labkeeper_model::{ErrorCode, Name, WaitLevel};
 use labkeeper_proto::v1;
 use std::sync::Arc;
@@ -23,47 +26,93 @@ const LIST_MAX: usize = 1_000;
 const LIST_DEFAULT: usize = 100;
 
 /// See [`Commands::set`].
-pub async fn set(services: &Services, request: v1::SetSetpointRequest) -> Result<v1::SetSetpointResponse, ApiError> {
-    Ok(v1::SetSetpointResponse { command: Some(services.commands.set(request).await?) })
+pub async fn set(
+    services: &Services,
+    request: v1::SetSetpointRequest,
+) -> Result<v1::SetSetpointResponse, ApiError> {
+    Ok(v1::SetSetpointResponse {
+        command: Some(services.commands.set(request).await?),
+    })
 }
 
 /// See [`Commands::run`].
-pub async fn run(services: &Services, request: v1::RunActionRequest) -> Result<v1::RunActionResponse, ApiError> {
-    Ok(v1::RunActionResponse { command: Some(services.commands.run(request).await?) })
+pub async fn run(
+    services: &Services,
+    request: v1::RunActionRequest,
+) -> Result<v1::RunActionResponse, ApiError> {
+    Ok(v1::RunActionResponse {
+        command: Some(services.commands.run(request).await?),
+    })
 }
 
 /// See [`Commands::cancel`].
-pub async fn cancel(services: &Services, request: v1::CancelCommandRequest) -> Result<v1::CancelCommandResponse, ApiError> {
-    Ok(v1::CancelCommandResponse { command: Some(services.commands.cancel(request).await?) })
+pub async fn cancel(
+    services: &Services,
+    request: v1::CancelCommandRequest,
+) -> Result<v1::CancelCommandResponse, ApiError> {
+    Ok(v1::CancelCommandResponse {
+        command: Some(services.commands.cancel(request).await?),
+    })
 }
 
 /// See [`Commands::get`].
-pub async fn get(services: &Services, request: v1::GetCommandRequest) -> Result<v1::GetCommandResponse, ApiError> {
-    Ok(v1::GetCommandResponse { command: Some(services.commands.get(request).await?) })
+pub async fn get(
+    services: &Services,
+    request: v1::GetCommandRequest,
+) -> Result<v1::GetCommandResponse, ApiError> {
+    Ok(v1::GetCommandResponse {
+        command: Some(services.commands.get(request).await?),
+    })
 }
 
 /// Returns the latest commands, newest first.
-pub async fn list(cluster: &Proposals, request: v1::ListCommandsRequest) -> Result<v1::ListCommandsResponse, ApiError> {
-    let limit = if request.limit == 0 { LIST_DEFAULT } else { (request.limit as usize).min(LIST_MAX) };
-    let commands = cluster.read(|machine| machine.recent_commands().take(limit).map(|record| wire::command(machine, record)).collect());
+pub async fn list(
+    cluster: &Proposals,
+    request: v1::ListCommandsRequest,
+) -> Result<v1::ListCommandsResponse, ApiError> {
+    let limit = if request.limit == 0 {
+        LIST_DEFAULT
+    } else {
+        (request.limit as usize).min(LIST_MAX)
+    };
+    let commands = cluster.read(|machine| {
+        machine
+            .recent_commands()
+            .take(limit)
+            .map(|record| wire::command(machine, record))
+            .collect()
+    });
     Ok(v1::ListCommandsResponse { commands })
 }
 
-/// Applies the options of a message. Only an actor's mailbox extends the deadline, because a late command could surprise an instrument's
-/// user.
-fn apply_messaging(machine: &Machine, action: &mut ActionRequest, messaging: &v1::Messaging) -> Result<(), ApiError> {
+/// Applies the options of a message. Only an actor's mailbox extends the deadline, because a late
+/// command could surprise an instrument's user.
+fn apply_messaging(
+    machine: &Machine,
+    action: &mut ActionRequest,
+    messaging: &v1::Messaging,
+) -> Result<(), ApiError> {
     if machine.feature_level() < FeatureLevel::Four {
         return Ok(());
     }
-    let (is_to_actor, is_from_actor) = (machine.is_actor_tag(&action.tag), !messaging.sender.is_empty());
+    let (is_to_actor, is_from_actor) = (
+        machine.is_actor_tag(&action.tag),
+        !messaging.sender.is_empty(),
+    );
     if is_to_actor {
-        action.deadline = action.deadline.saturating_add(Duration::from_millis(messaging.mailbox_ms.into()));
+        action.deadline = action
+            .deadline
+            .saturating_add(Duration::from_millis(messaging.mailbox_ms.into()));
     }
     if messaging.is_cast && (is_to_actor || is_from_actor) {
         action.sender = ActionSender::Cast;
     } else if is_from_actor && messaging.blocked_ms > 0 {
-        let device = Name::new(&messaging.sender).map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("sender: {error}")))?;
-        action.sender = ActionSender::Blocked { device, wait: Duration::from_millis(messaging.blocked_ms.into()) };
+        let device = Name::new(&messaging.sender)
+            .map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("sender: {error}")))?;
+        action.sender = ActionSender::Blocked {
+            device,
+            wait: Duration::from_millis(messaging.blocked_ms.into()),
+        };
     }
     Ok(())
 }
@@ -80,46 +129,66 @@ impl Commands {
         Self { cluster }
     }
 
-    /// Sets a setpoint and waits for the requested wait level. A rejected command is returned as a normal response.
+    /// Sets a setpoint and waits for the requested wait level. A rejected command is returned as a
+    /// normal response.
     ///
     /// # Errors
-    /// Fails if the request is malformed, too many requests are pending, or no quorum commits it in time.
+    /// Fails if the request is malformed, too many requests are pending, or no quorum commits it in
+    /// time.
     pub async fn set(&self, request: v1::SetSetpointRequest) -> Result<v1::Command, ApiError> {
         let slot = self.cluster.admit()?;
         let wait = wire::wait_level(request.wait)?;
         let wait_until = request::wait_until(request.wait_ms_max)?;
         self.check_unit(&request).await?;
         let (setpoint, origin) = request::setpoint(request, clock::now())?;
-        let record = Self::commit(&slot, Operation::Setpoint(setpoint).into_command(origin)).await?;
+        let record =
+            Self::commit(&slot, Operation::Setpoint(setpoint).into_command(origin)).await?;
         Ok(self.to_wire(&*self.wait_for(record, wait, wait_until).await))
     }
 
-    /// Rejects a value whose unit differs from its tag's unit. A retried command keeps its original outcome, even if the unit has changed
-    /// since.
-    pub(crate) async fn check_unit(&self, request: &v1::SetSetpointRequest) -> Result<(), ApiError> {
+    /// Rejects a value whose unit differs from its tag's unit. A retried command keeps its original
+    /// outcome, even if the unit has changed since.
+    pub(crate) async fn check_unit(
+        &self,
+        request: &v1::SetSetpointRequest,
+    ) -> Result<(), ApiError> {
         if request.unit.is_empty() {
             return Ok(());
         }
         let (id, tag) = (request::id(&request.id)?, request::tag(&request.tag)?);
         // This node may not have applied the latest site configuration yet.
         self.cluster
-            .read_barrier(labkeeper_raft::ReadKind::ReadIndex, Instant::now() + COMMIT_TIMEOUT)
+            .read_barrier(
+                labkeeper_raft::ReadKind::ReadIndex,
+                Instant::now() + COMMIT_TIMEOUT,
+            )
             .await
             .map_err(wire::propose_error)?;
         self.cluster.read(|machine| match machine.site().tag(&tag) {
-            Some((_, spec)) if machine.command(&id).is_none() && Unit::new(&spec.unit) != Unit::new(&request.unit) => {
-                let tag_unit = if spec.unit.is_empty() { "has no unit".to_owned() } else { format!("is in {}", spec.unit) };
-                Err(ApiError::new(ErrorCode::WrongUnit, format!("{tag} {tag_unit}, and the value is in {:.40}", request.unit)))
+            Some((_, spec))
+                if machine.command(&id).is_none()
+                    && Unit::new(&spec.unit) != Unit::new(&request.unit) =>
+            {
+                let tag_unit = if spec.unit.is_empty() {
+                    "has no unit".to_owned()
+                } else {
+                    format!("is in {}", spec.unit)
+                };
+                Err(ApiError::new(
+                    ErrorCode::WrongUnit,
+                    format!("{tag} {tag_unit}, and the value is in {:.40}", request.unit),
+                ))
             }
             _ => Ok(()),
         })
     }
 
-    /// Runs an action and waits for the requested wait level. An action without verification is complete once it is written. A rejected
-    /// command is returned as a normal response.
+    /// Runs an action and waits for the requested wait level. An action without verification is
+    /// complete once it is written. A rejected command is returned as a normal response.
     ///
     /// # Errors
-    /// Fails if the request is malformed, too many requests are pending, or no quorum commits it in time.
+    /// Fails if the request is malformed, too many requests are pending, or no quorum commits it in
+    /// time.
     pub async fn run(&self, mut request: v1::RunActionRequest) -> Result<v1::Command, ApiError> {
         let slot = self.cluster.admit()?;
         let wait = wire::wait_level(request.wait)?;
@@ -127,13 +196,18 @@ impl Commands {
         let messaging = request.messaging.take();
         let (mut action, origin) = request::action(request, clock::now())?;
         if let Some(messaging) = messaging {
-            self.cluster.read(|machine| apply_messaging(machine, &mut action, &messaging))?;
+            self.cluster
+                .read(|machine| apply_messaging(machine, &mut action, &messaging))?;
         }
         let site = self.cluster.read(|machine| Arc::clone(machine.site()));
         let spec = site.tag(&action.tag).map(|(_, spec)| spec);
         arguments::normalize(&mut action, spec)?;
         let is_verified = spec.is_some_and(|spec| spec.verify.is_some());
-        let wait = if is_verified { wait } else { wait.min(WaitLevel::Written) };
+        let wait = if is_verified {
+            wait
+        } else {
+            wait.min(WaitLevel::Written)
+        };
         let record = Self::commit(&slot, Operation::Action(action).into_command(origin)).await?;
         Ok(self.to_wire(&*self.wait_for(record, wait, wait_until).await))
     }
@@ -141,19 +215,31 @@ impl Commands {
     /// Cancels a command that has not started, or asks a long action to stop.
     ///
     /// # Errors
-    /// Fails if the id is malformed or unknown, the command has started or finished, or no quorum commits the cancellation in time.
+    /// Fails if the id is malformed or unknown, the command has started or finished, or no quorum
+    /// commits the cancellation in time.
     pub async fn cancel(&self, request: v1::CancelCommandRequest) -> Result<v1::Command, ApiError> {
         let slot = self.cluster.admit()?;
         let (id, actor, reason) = (request::id(&request.id)?, request.actor, request.reason);
-        let record = Self::commit(&slot, Operation::Cancel { id }.into_command(RequestOrigin::new(actor, reason))).await?;
+        let record = Self::commit(
+            &slot,
+            Operation::Cancel { id }.into_command(RequestOrigin::new(actor, reason)),
+        )
+        .await?;
         Ok(self.to_wire(&record))
     }
 
-    /// Commits a command. The state machine stores the outcome under the command's id, so retries are deduplicated.
-    async fn commit(slot: &ProposalSlot<'_>, command: LogCommand) -> Result<Arc<TagCommand>, ApiError> {
+    /// Commits a command. The state machine stores the outcome under the command's id, so retries
+    /// are deduplicated.
+    async fn commit(
+        slot: &ProposalSlot<'_>,
+        command: LogCommand,
+    ) -> Result<Arc<TagCommand>, ApiError> {
         match slot.commit(command).await? {
             (Reply::Command(record), _) => Ok(record),
-            _ => Err(ApiError::new(ErrorCode::Internal, "unexpected reply from the state machine to a command")),
+            _ => Err(ApiError::new(
+                ErrorCode::Internal,
+                "unexpected reply from the state machine to a command",
+            )),
         }
     }
 
@@ -164,23 +250,41 @@ impl Commands {
     pub async fn get(&self, request: v1::GetCommandRequest) -> Result<v1::Command, ApiError> {
         let id = request::id(&request.id)?;
         let wait = wire::wait_level(request.wait)?;
-        let wait_until = if request.wait_ms_max == 0 { Instant::now() } else { request::wait_until(request.wait_ms_max)? };
+        let wait_until = if request.wait_ms_max == 0 {
+            Instant::now()
+        } else {
+            request::wait_until(request.wait_ms_max)?
+        };
         let find = || self.cluster.read(|machine| machine.command(&id).cloned());
         let mut record = find();
         if record.is_none() {
             // This node may lag behind the node that accepted the command.
             self.cluster
-                .read_barrier(labkeeper_raft::ReadKind::ReadIndex, Instant::now() + COMMIT_TIMEOUT)
+                .read_barrier(
+                    labkeeper_raft::ReadKind::ReadIndex,
+                    Instant::now() + COMMIT_TIMEOUT,
+                )
                 .await
                 .map_err(wire::propose_error)?;
             record = find();
         }
-        let record = record.ok_or_else(|| ApiError::new(ErrorCode::UnknownCommand, format!("no command {id} is known")))?;
+        let record = record.ok_or_else(|| {
+            ApiError::new(
+                ErrorCode::UnknownCommand,
+                format!("no command {id} is known"),
+            )
+        })?;
         Ok(self.to_wire(&*self.wait_for(record, wait, wait_until).await))
     }
 
-    /// Waits until the command reaches the wait level or `until` passes. Returns the command's latest state.
-    pub(crate) async fn wait_for(&self, record: Arc<TagCommand>, wait: WaitLevel, until: Instant) -> Arc<TagCommand> {
+    /// Waits until the command reaches the wait level or `until` passes. Returns the command's
+    /// latest state.
+    pub(crate) async fn wait_for(
+        &self,
+        record: Arc<TagCommand>,
+        wait: WaitLevel,
+        until: Instant,
+    ) -> Arc<TagCommand> {
         if wait.is_reached_by(record.state()) {
             return record;
         }

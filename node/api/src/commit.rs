@@ -1,7 +1,8 @@
-//! Proposes client operations to the Raft log. All of them pass through [`Proposals`], which limits the number of pending proposals
-//! (admission control).
+//! Proposes client operations to the Raft log. All of them pass through [`Proposals`], which limits
+//! the number of pending proposals (admission control).
 //!
-//! Deduplication: [`with_request_id`] gives an operation a request id, which makes retries idempotent.
+//! Deduplication: [`with_request_id`] gives an operation a request id, which makes retries
+//! idempotent.
 
 use super::{request, wire};
 use crate::auth::{Authenticator, caller};
@@ -17,11 +18,12 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
-/// Maximum pending client proposals per node. At 1 kB each they take 4 MB, and at 5,000 commits per second they clear in less than a
-/// second. Further requests are rejected immediately.
+/// Maximum pending client proposals per node. At 1 kB each they take 4 MB, and at 5,000 commits per
+/// second they clear in less than a second. Further requests are rejected immediately.
 const PENDING_MAX: usize = 4_096;
 
-/// The client services' handle to the cluster. Reads are unrestricted. Proposals are authorized and limited in number.
+/// The client services' handle to the cluster. Reads are unrestricted. Proposals are authorized and
+/// limited in number.
 #[derive(Clone)]
 pub struct Proposals {
     auth: Arc<Authenticator>,
@@ -39,7 +41,10 @@ impl Proposals {
     /// Creates the handle. Each node has one, so that all clients share the limit.
     #[must_use]
     pub fn new(auth: Arc<Authenticator>) -> Self {
-        Self { auth, permits: Arc::new(Semaphore::new(PENDING_MAX)) }
+        Self {
+            auth,
+            permits: Arc::new(Semaphore::new(PENDING_MAX)),
+        }
     }
 
     #[must_use]
@@ -47,7 +52,8 @@ impl Proposals {
         &self.auth
     }
 
-    /// Reserves a slot for a client's request. The request counts as pending until the slot is dropped.
+    /// Reserves a slot for a client's request. The request counts as pending until the slot is
+    /// dropped.
     ///
     /// # Errors
     /// Fails if too many requests are pending, or if this node has stopped following the log.
@@ -61,18 +67,31 @@ impl Proposals {
     /// # Errors
     /// Fails if too many requests are pending.
     pub(super) fn admit_even_if_blocked(&self) -> Result<ProposalSlot<'_>, ApiError> {
-        let limit_error = |_| ApiError::new(ErrorCode::Overloaded, format!("too many pending commands at this node (limit {PENDING_MAX})"));
-        Ok(ProposalSlot { auth: &self.auth, _permit: self.permits.try_acquire().map_err(limit_error)? })
+        let limit_error = |_| {
+            ApiError::new(
+                ErrorCode::Overloaded,
+                format!("too many pending commands at this node (limit {PENDING_MAX})"),
+            )
+        };
+        Ok(ProposalSlot {
+            auth: &self.auth,
+            _permit: self.permits.try_acquire().map_err(limit_error)?,
+        })
     }
 }
 
-/// Rejects a request if this node has stopped following the log, so that the client uses another node. This node could commit the client's
-/// commands, but would never see their outcomes.
+/// Rejects a request if this node has stopped following the log, so that the client uses another
+/// node. This node could commit the client's commands, but would never see their outcomes.
 ///
 /// # Errors
 /// [`ErrorCode::NoLeader`], on which every client tries its next endpoint.
 pub(super) fn refuse_if_blocked(cluster: &Cluster) -> Result<(), ApiError> {
-    cluster.blocked().map_or(Ok(()), |reason| Err(ApiError::new(ErrorCode::NoLeader, format!("this node {reason}; use another node"))))
+    cluster.blocked().map_or(Ok(()), |reason| {
+        Err(ApiError::new(
+            ErrorCode::NoLeader,
+            format!("this node {reason}; use another node"),
+        ))
+    })
 }
 
 /// A command that this node has authorized, with the caller's identity.
@@ -85,37 +104,60 @@ pub(super) struct ProposalSlot<'a> {
 }
 
 impl ProposalSlot<'_> {
-    /// Authorizes a command, attaches the caller's identity and commits it. Returns the reply and the log index.
+    /// Authorizes a command, attaches the caller's identity and commits it. Returns the reply and
+    /// the log index.
     ///
-    /// Retries if the outcome is unknown, for example because the leader died. The command must therefore be idempotent.
+    /// Retries if the outcome is unknown, for example because the leader died. The command must
+    /// therefore be idempotent.
     ///
     /// # Errors
-    /// Fails if the caller is not authorized, the state machine rejects the command, or no quorum commits it in time.
+    /// Fails if the caller is not authorized, the state machine rejects the command, or no quorum
+    /// commits it in time.
     pub(super) async fn commit(&self, command: LogCommand) -> Result<(Reply, LogIndex), ApiError> {
         let command = self.authorize(command).await?;
         let proposed = self.propose(command).await?;
         Ok((proposed.reply?, proposed.log_index))
     }
 
-    /// The first step of [`Self::commit`]. It lets a request authorize all of its commands before it proposes one.
-    pub(super) async fn authorize(&self, command: LogCommand) -> Result<AuthorizedCommand, ApiError> {
-        self.auth.authorize_command(command).await.map(AuthorizedCommand)
+    /// The first step of [`Self::commit`]. It lets a request authorize all of its commands before
+    /// it proposes one.
+    pub(super) async fn authorize(
+        &self,
+        command: LogCommand,
+    ) -> Result<AuthorizedCommand, ApiError> {
+        self.auth
+            .authorize_command(command)
+            .await
+            .map(AuthorizedCommand)
     }
 
-    /// The second step of [`Self::commit`]. A rejection by the state machine is part of the outcome.
-    pub(super) async fn propose(&self, command: AuthorizedCommand) -> Result<ProposalOutcome, ApiError> {
+    /// The second step of [`Self::commit`]. A rejection by the state machine is part of the
+    /// outcome.
+    pub(super) async fn propose(
+        &self,
+        command: AuthorizedCommand,
+    ) -> Result<ProposalOutcome, ApiError> {
         let until = Instant::now() + COMMIT_TIMEOUT;
-        self.auth.cluster().propose_with_retry(command.0, Some(until), ProposeError::in_doubt).await.map_err(wire::propose_error)
+        self.auth
+            .cluster()
+            .propose_with_retry(command.0, Some(until), ProposeError::in_doubt)
+            .await
+            .map_err(wire::propose_error)
     }
 }
 
-/// Makes an operation idempotent by attaching the client's request id, by which the state machine deduplicates retries. If the client sent
-/// no id, generates one, so that at least this node's own retries are deduplicated.
+/// Makes an operation idempotent by attaching the client's request id, by which the state machine
+/// deduplicates retries. If the client sent no id, generates one, so that at least this node's own
+/// retries are deduplicated.
 ///
 /// # Errors
 /// Fails if the id is malformed.
 pub(super) fn with_request_id(id: &str, command: LogCommand) -> Result<LogCommand, ApiError> {
-    let id = if id.is_empty() { CommandId(uuid::Uuid::now_v7().into_bytes()) } else { request::id(id)? };
+    let id = if id.is_empty() {
+        CommandId(uuid::Uuid::now_v7().into_bytes())
+    } else {
+        request::id(id)?
+    };
     Ok(command.with_request_id(id))
 }
 
@@ -123,27 +165,39 @@ pub(super) fn with_request_id(id: &str, command: LogCommand) -> Result<LogComman
 ///
 /// # Errors
 /// Fails if too many requests are pending. See also [`ProposalSlot::commit`].
-pub(super) async fn commit(proposals: &Proposals, command: LogCommand) -> Result<LogIndex, ApiError> {
+pub(super) async fn commit(
+    proposals: &Proposals,
+    command: LogCommand,
+) -> Result<LogIndex, ApiError> {
     Ok(proposals.admit()?.commit(command).await?.1)
 }
 
-/// Like [`commit`], but also waits until this node has applied the entry, so that the next local read sees the outcome. If the node does
-/// not catch up in time, the call still succeeds, and reads return the older state.
+/// Like [`commit`], but also waits until this node has applied the entry, so that the next local
+/// read sees the outcome. If the node does not catch up in time, the call still succeeds, and reads
+/// return the older state.
 ///
 /// # Errors
 /// See [`commit`].
-pub(super) async fn commit_and_wait(proposals: &Proposals, command: LogCommand) -> Result<LogIndex, ApiError> {
+pub(super) async fn commit_and_wait(
+    proposals: &Proposals,
+    command: LogCommand,
+) -> Result<LogIndex, ApiError> {
     let index = commit(proposals, command).await?;
     let until = Instant::now() + COMMIT_TIMEOUT;
-    let _ = timeout_at(until, proposals.applied().wait_for(|applied| *applied >= index)).await;
+    let _ = timeout_at(
+        until,
+        proposals.applied().wait_for(|applied| *applied >= index),
+    )
+    .await;
     Ok(index)
 }
 
-/// Authorizes a call that does not otherwise go through the log, by committing a permit entry. This records the call in the audit log. It
-/// also keeps a partitioned node from accepting a token that has expired or was revoked.
+/// Authorizes a call that does not otherwise go through the log, by committing a permit entry. This
+/// records the call in the audit log. It also keeps a partitioned node from accepting a token that
+/// has expired or was revoked.
 ///
-/// Unauthenticated callers are checked locally, because they are accepted only on a site without authentication. At feature level 1, all
-/// callers are checked locally.
+/// Unauthenticated callers are checked locally, because they are accepted only on a site without
+/// authentication. At feature level 1, all callers are checked locally.
 ///
 /// # Errors
 /// See [`commit`].
@@ -154,7 +208,15 @@ pub(super) async fn authorize_via_log(
     target: &str,
     reason: &str,
 ) -> Result<(), ApiError> {
-    authorize_via_log_at(proposals, permission, AccessTarget::Site, call, target, reason).await
+    authorize_via_log_at(
+        proposals,
+        permission,
+        AccessTarget::Site,
+        call,
+        target,
+        reason,
+    )
+    .await
 }
 
 /// Like [`authorize_via_log`], for a part of the site.
@@ -170,14 +232,29 @@ pub(super) async fn authorize_via_log_at(
     reason: &str,
 ) -> Result<(), ApiError> {
     if !caller().is_authenticated() || proposals.read(Machine::feature_level) == FeatureLevel::One {
-        return proposals.auth.require_permission(permission, &access_target);
+        return proposals
+            .auth
+            .require_permission(permission, &access_target);
     }
-    let permit = Operation::Permit { permission, place: access_target, call: call.to_owned(), target: target.to_owned() };
-    commit(proposals, with_request_id("", permit.into_command(RequestOrigin::new(caller().name(""), reason)))?).await.map(drop)
+    let permit = Operation::Permit {
+        permission,
+        place: access_target,
+        call: call.to_owned(),
+        target: target.to_owned(),
+    };
+    commit(
+        proposals,
+        with_request_id(
+            "",
+            permit.into_command(RequestOrigin::new(caller().name(""), reason)),
+        )?,
+    )
+    .await
+    .map(drop)
 }
 
-/// Like [`authorize_via_log_at`], but also writes the audit entry on a site without authentication. Feature level 1 has no such entry, so
-/// the node logs the call instead.
+/// Like [`authorize_via_log_at`], but also writes the audit entry on a site without authentication.
+/// Feature level 1 has no such entry, so the node logs the call instead.
 ///
 /// # Errors
 /// See [`commit`].
@@ -193,8 +270,21 @@ pub(super) async fn audit_call(
         tracing::warn!(actor, "{call}");
         return proposals.auth.require_permission(permission, &place);
     }
-    let permit = Operation::Permit { permission, place, call, target };
-    commit(proposals, with_request_id("", permit.into_command(RequestOrigin::new(actor.to_owned(), "")))?).await.map(drop)
+    let permit = Operation::Permit {
+        permission,
+        place,
+        call,
+        target,
+    };
+    commit(
+        proposals,
+        with_request_id(
+            "",
+            permit.into_command(RequestOrigin::new(actor.to_owned(), "")),
+        )?,
+    )
+    .await
+    .map(drop)
 }
 
 #[cfg(test)]
@@ -207,14 +297,30 @@ mod tests {
     async fn all_client_proposals_share_one_limit() {
         let dir = tempfile::tempdir().expect("a directory");
         let name = Name::new("lab-a").expect("a name");
-        let proposals =
-            Proposals::new(Authenticator::new(Cluster::open(Options::new(dir.path(), name)).await.expect("a node"), Default::default()));
-        let operation = || with_request_id("", LogCommand::ExpireCommands).expect("a valid request id");
-        let pending: Vec<_> = (0..PENDING_MAX).map(|_| proposals.admit().expect("a free slot")).collect();
-        assert_eq!(commit(&proposals, operation()).await.expect_err("a refusal").code, ErrorCode::Overloaded);
+        let proposals = Proposals::new(Authenticator::new(
+            Cluster::open(Options::new(dir.path(), name))
+                .await
+                .expect("a node"),
+            Default::default(),
+        ));
+        let operation =
+            || with_request_id("", LogCommand::ExpireCommands).expect("a valid request id");
+        let pending: Vec<_> = (0..PENDING_MAX)
+            .map(|_| proposals.admit().expect("a free slot"))
+            .collect();
+        assert_eq!(
+            commit(&proposals, operation())
+                .await
+                .expect_err("a refusal")
+                .code,
+            ErrorCode::Overloaded
+        );
         drop(pending);
         assert_eq!(
-            commit(&proposals, operation()).await.expect_err("a refusal").code,
+            commit(&proposals, operation())
+                .await
+                .expect_err("a refusal")
+                .code,
             ErrorCode::NotInitialised,
             "the request passes admission control"
         );

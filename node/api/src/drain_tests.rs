@@ -2,17 +2,21 @@
 
 use super::*;
 use labkeeper_config::SiteFile;
-use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, TakeoverReport};
+use labkeeper_machine::{
+    EntryStamp, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, TakeoverReport,
+};
 use labkeeper_model::{LeaseTerms, Name, SessionId, Timestamp};
 
-/// A site with two nodes and two segments. Both nodes reach both segments, and each node is the home of one.
+/// A site with two nodes and two segments. Both nodes reach both segments, and each node is the
+/// home of one.
 struct Site {
     machine: Machine,
     index: LogIndex,
     nodes: [NodeId; 2],
 }
 
-const SITE_TOML: &str = "[site]\nname=\"x\"\n[segments.cryo]\nhome=\"lab-a\"\n[segments.vacuum]\nhome=\"lab-b\"\n";
+const SITE_TOML: &str =
+    "[site]\nname=\"x\"\n[segments.cryo]\nhome=\"lab-a\"\n[segments.vacuum]\nhome=\"lab-b\"\n";
 
 impl Site {
     fn new() -> Self {
@@ -20,34 +24,83 @@ impl Site {
     }
 
     fn at_level(level: FeatureLevel) -> Self {
-        let mut site = Self { machine: Machine::new(), index: 0, nodes: [NodeId(1), NodeId(0)] };
-        site.apply(LogCommand::InitializeSite { level, site_id: [7; 16], node: node("lab-a") });
-        site.nodes[1] = NodeId(site.apply(LogCommand::AdmitNode { level, node: node("lab-b") }));
-        let config = SiteFile::parse(SITE_TOML, "site.toml").expect("a site").site;
-        site.apply(Operation::ApplySite { site: config, expected_version: None }.into_command(RequestOrigin::new("", "")));
+        let mut site = Self {
+            machine: Machine::new(),
+            index: 0,
+            nodes: [NodeId(1), NodeId(0)],
+        };
+        site.apply(LogCommand::InitializeSite {
+            level,
+            site_id: [7; 16],
+            node: node("lab-a"),
+        });
+        site.nodes[1] = NodeId(site.apply(LogCommand::AdmitNode {
+            level,
+            node: node("lab-b"),
+        }));
+        let config = SiteFile::parse(SITE_TOML, "site.toml")
+            .expect("a site")
+            .site;
+        site.apply(
+            Operation::ApplySite {
+                site: config,
+                expected_version: None,
+            }
+            .into_command(RequestOrigin::new("", "")),
+        );
         site
     }
 
-    /// Applies a command and returns its log index, which is also the id of a node that the command admits.
+    /// Applies a command and returns its log index, which is also the id of a node that the command
+    /// admits.
     fn apply(&mut self, command: LogCommand) -> LogIndex {
         self.index += 1;
         let time = Timestamp::from_millis(i64::try_from(self.index).expect("few entries") * 1_000);
-        self.machine.apply(EntryStamp { index: self.index, time, term: 1 }, command).reply.expect("an accepted command");
+        self.machine
+            .apply(
+                EntryStamp {
+                    index: self.index,
+                    time,
+                    term: 1,
+                },
+                command,
+            )
+            .reply
+            .expect("an accepted command");
         self.index
     }
 
     fn open_session(&mut self, node: usize) {
-        self.apply(LogCommand::OpenSession { node: self.nodes[node], after: SessionId(0), terms: LeaseTerms::default() });
+        self.apply(LogCommand::OpenSession {
+            node: self.nodes[node],
+            after: SessionId(0),
+            terms: LeaseTerms::default(),
+        });
     }
 
     fn drain(&mut self, node: usize) -> LogIndex {
-        self.apply(Operation::SetDraining { node: self.nodes[node], draining: true }.into_command(RequestOrigin::new("", "")))
+        self.apply(
+            Operation::SetDraining {
+                node: self.nodes[node],
+                draining: true,
+            }
+            .into_command(RequestOrigin::new("", "")),
+        )
     }
 
     fn release(&mut self, node: usize, segment: &str) {
-        let session = self.machine.session(self.nodes[node]).expect("a session").id;
+        let session = self
+            .machine
+            .session(self.nodes[node])
+            .expect("a session")
+            .id;
         let epoch = self.machine.ownership(segment).epoch;
-        self.apply(LogCommand::ReleaseSegment { node: self.nodes[node], session, segment: segment.into(), epoch });
+        self.apply(LogCommand::ReleaseSegment {
+            node: self.nodes[node],
+            session,
+            segment: segment.into(),
+            epoch,
+        });
     }
 
     fn report_reach(&mut self, node: usize, reached: u32) {
@@ -55,16 +108,43 @@ impl Site {
         let session = self.machine.session(node).expect("a session").id;
         let owned = self.machine.ownership("cryo");
         let epoch = (owned.owner == Some(node)).then_some(owned.epoch);
-        self.apply(LogCommand::ReportReach { node, session, segment: "cryo".into(), epoch, reached, total: 1 });
+        self.apply(LogCommand::ReportReach {
+            node,
+            session,
+            segment: "cryo".into(),
+            epoch,
+            reached,
+            total: 1,
+        });
     }
 
     fn report(&mut self, node: usize, segment: &str) {
         let now = self.machine.time();
-        let TakeoverReport { connected, read, enabled, devices_reached, devices } =
-            TakeoverReport { connected: now, read: now, enabled: now, devices_reached: 0, devices: 0 };
+        let TakeoverReport {
+            connected,
+            read,
+            enabled,
+            devices_reached,
+            devices,
+        } = TakeoverReport {
+            connected: now,
+            read: now,
+            enabled: now,
+            devices_reached: 0,
+            devices: 0,
+        };
         let epoch = self.machine.ownership(segment).epoch;
         let node = self.nodes[node];
-        self.apply(LogCommand::ReportTakeover { node, segment: segment.into(), epoch, connected, read, enabled, devices_reached, devices });
+        self.apply(LogCommand::ReportTakeover {
+            node,
+            segment: segment.into(),
+            epoch,
+            connected,
+            read,
+            enabled,
+            devices_reached,
+            devices,
+        });
     }
 }
 
@@ -88,26 +168,53 @@ fn drain_is_done_when_new_owners_control_all_segments() {
     let lab_a = site.nodes[0];
     assert_eq!(check_replaceable(&site.machine, lab_a, "lab-a"), Ok(()));
     let owned = progress(&site.machine, lab_a, 0).left;
-    assert!(!owned.is_empty(), "the node must own a segment for this test");
+    assert!(
+        !owned.is_empty(),
+        "the node must own a segment for this test"
+    );
 
     let since = site.drain(0);
     let first = progress(&site.machine, lab_a, since);
-    assert_eq!((first.left, first.handed_over.len(), first.done), (owned.clone(), 0, false), "the owner has not released its segments yet");
+    assert_eq!(
+        (first.left, first.handed_over.len(), first.done),
+        (owned.clone(), 0, false),
+        "the owner has not released its segments yet"
+    );
 
     for segment in &owned {
         site.release(0, segment);
     }
     let granted = progress(&site.machine, lab_a, since);
-    assert!(granted.left.is_empty() && !granted.done, "the segments are not controlled yet: {granted:?}");
-    assert!(granted.handed_over.iter().all(|takeover| takeover.to == "lab-b" && takeover.enabled_ms.is_none()));
+    assert!(
+        granted.left.is_empty() && !granted.done,
+        "the segments are not controlled yet: {granted:?}"
+    );
+    assert!(
+        granted
+            .handed_over
+            .iter()
+            .all(|takeover| takeover.to == "lab-b" && takeover.enabled_ms.is_none())
+    );
 
     for segment in &owned {
         site.report(1, segment);
     }
     let last = progress(&site.machine, lab_a, since);
-    assert!(last.done && last.handed_over.len() == owned.len(), "{last:?}");
-    assert!(last.handed_over.iter().all(|takeover| takeover.enabled_ms.is_some()));
-    assert!(progress(&site.machine, lab_a, site.index + 1).handed_over.is_empty(), "earlier handovers are not reported again");
+    assert!(
+        last.done && last.handed_over.len() == owned.len(),
+        "{last:?}"
+    );
+    assert!(
+        last.handed_over
+            .iter()
+            .all(|takeover| takeover.enabled_ms.is_some())
+    );
+    assert!(
+        progress(&site.machine, lab_a, site.index + 1)
+            .handed_over
+            .is_empty(),
+        "earlier handovers are not reported again"
+    );
 }
 
 #[test]
@@ -117,19 +224,30 @@ fn draining_the_last_possible_owner_is_rejected_with_reasons() {
     let lab_a = site.nodes[0];
     let refused = check_replaceable(&site.machine, lab_a, "lab-a").expect_err("a refusal");
     assert_eq!(refused.code, ErrorCode::NoOtherOwner);
-    assert_eq!(refused.message, "lab-a is the only node that can own cryo (lab-b has no session); vacuum (lab-b has no session)");
+    assert_eq!(
+        refused.message,
+        "lab-a is the only node that can own cryo (lab-b has no session); vacuum (lab-b has no session)"
+    );
     site.open_session(1);
     site.drain(1);
-    let drained = check_replaceable(&site.machine, lab_a, "lab-a").expect_err("a refusal").message;
+    let drained = check_replaceable(&site.machine, lab_a, "lab-a")
+        .expect_err("a refusal")
+        .message;
     assert!(drained.contains("lab-b is being drained"), "{drained}");
     // Repeating a drain that is already active is not rejected.
-    assert_eq!(check_replaceable(&site.machine, site.nodes[1], "lab-b"), Ok(()));
+    assert_eq!(
+        check_replaceable(&site.machine, site.nodes[1], "lab-b"),
+        Ok(())
+    );
 }
 
 #[test]
 fn draining_an_unknown_node_is_rejected() {
     let refused = id_of(&Site::new().machine, "lab-z").expect_err("a refusal");
-    assert_eq!((refused.code, refused.message.as_str()), (ErrorCode::UnknownNode, "the site has no node \"lab-z\""));
+    assert_eq!(
+        (refused.code, refused.message.as_str()),
+        (ErrorCode::UnknownNode, "the site has no node \"lab-z\"")
+    );
 }
 
 #[test]
@@ -146,13 +264,24 @@ fn drain_to_a_node_without_a_path_is_never_done_and_is_undone_from_level_four() 
         site.report(1, "vacuum");
         let since_repeat = site.drain(0);
         let repeated = progress(&site.machine, lab_a, since_repeat);
-        assert_eq!((repeated.done, repeated.left.len(), repeated.handed_over.len()), (false, 0, 1), "{repeated:?}");
+        assert_eq!(
+            (
+                repeated.done,
+                repeated.left.len(),
+                repeated.handed_over.len()
+            ),
+            (false, 0, 1),
+            "{repeated:?}"
+        );
 
         site.report_reach(1, 0);
         site.report_reach(0, 1);
         assert!(!progress(&site.machine, lab_a, since).done);
         assert_eq!(site.machine.draining(lab_a), stays_drained);
-        assert_eq!(site.machine.ownership("cryo").successor, (!stays_drained).then_some(lab_a));
+        assert_eq!(
+            site.machine.ownership("cryo").successor,
+            (!stays_drained).then_some(lab_a)
+        );
     }
 }
 
@@ -167,7 +296,11 @@ fn drain_to_a_node_that_reads_few_devices_waits_for_its_path_check() {
             site.release(0, &segment);
         }
         site.report(1, "vacuum");
-        let (segment, epoch, read) = ("cryo".into(), site.machine.ownership("cryo").epoch, site.machine.time());
+        let (segment, epoch, read) = (
+            "cryo".into(),
+            site.machine.ownership("cryo").epoch,
+            site.machine.time(),
+        );
         site.apply(LogCommand::ReportTakeover {
             node,
             segment,
@@ -180,9 +313,25 @@ fn drain_to_a_node_that_reads_few_devices_waits_for_its_path_check() {
         });
         assert!(!progress(&site.machine, lab_a, since).done);
         let session = site.machine.session(node).expect("a session").id;
-        site.apply(LogCommand::ReportReach { node, session, segment: "cryo".into(), epoch: None, reached: 1, total: 1 });
-        assert!(!progress(&site.machine, lab_a, since).done, "the node made this report as a standby");
+        site.apply(LogCommand::ReportReach {
+            node,
+            session,
+            segment: "cryo".into(),
+            epoch: None,
+            reached: 1,
+            total: 1,
+        });
+        assert!(
+            !progress(&site.machine, lab_a, since).done,
+            "the node made this report as a standby"
+        );
         site.report_reach(1, has_path.into());
-        assert_eq!((progress(&site.machine, lab_a, since).done, site.machine.draining(lab_a)), (has_path, has_path));
+        assert_eq!(
+            (
+                progress(&site.machine, lab_a, since).done,
+                site.machine.draining(lab_a)
+            ),
+            (has_path, has_path)
+        );
     }
 }

@@ -17,13 +17,20 @@ pub struct ApiError {
 
 impl ApiError {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self {
+            code,
+            message: message.into(),
+        }
     }
 
     /// Converts the error to its protobuf message, including the remedy.
     #[must_use]
     pub fn to_wire(&self) -> v1::Error {
-        v1::Error { code: self.code.to_string(), message: self.message.clone(), remedy: self.code.remedy().to_owned() }
+        v1::Error {
+            code: self.code.to_string(),
+            message: self.message.clone(),
+            remedy: self.code.remedy().to_owned(),
+        }
     }
 
     #[must_use]
@@ -34,14 +41,21 @@ impl ApiError {
 
 impl fmt::Display for ApiError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}: {}; {}", self.code, self.code.name(), self.message, self.code.remedy())
+        write!(
+            f,
+            "{} {}: {}; {}",
+            self.code,
+            self.code.name(),
+            self.message,
+            self.code.remedy()
+        )
     }
 }
 
 impl std::error::Error for ApiError {}
 
-/// Formats an error with its chain of causes, because a message such as "db error" is useless alone. Skips causes that the message already
-/// contains.
+/// Formats an error with its chain of causes, because a message such as "db error" is useless
+/// alone. Skips causes that the message already contains.
 pub fn describe_error(error: impl std::error::Error) -> String {
     let mut message = error.to_string();
     let mut cause = error.source();
@@ -55,19 +69,31 @@ pub fn describe_error(error: impl std::error::Error) -> String {
     message
 }
 
-/// Maps an error code to its gRPC and HTTP status. Codes are grouped by what the caller can do next.
+/// Maps an error code to its gRPC and HTTP status. Codes are grouped by what the caller can do
+/// next.
 fn statuses(code: ErrorCode) -> (Code, u16) {
     use ErrorCode as E;
     match code {
         E::NoLeader | E::SeedUnreachable | E::NodeUnreachable => (Code::Unavailable, 503),
         E::CommitTimedOut | E::WaitTimedOut => (Code::DeadlineExceeded, 504),
-        E::ProofNeeded | E::BadToken | E::TokenEnded | E::LoginFailed => (Code::Unauthenticated, 401),
-        E::Forbidden | E::TokenInClear | E::ForeignOrigin | E::UnknownHost => (Code::PermissionDenied, 403),
-        E::UnknownPerson | E::UnknownToken | E::UnknownSecret | E::UnknownNote => (Code::NotFound, 404),
-        E::NotSecured | E::PersonExists | E::LastAdmin | E::SecretInUse | E::CountersignatureNeeded | E::CannotCountersign => {
+        E::ProofNeeded | E::BadToken | E::TokenEnded | E::LoginFailed => {
+            (Code::Unauthenticated, 401)
+        }
+        E::Forbidden | E::TokenInClear | E::ForeignOrigin | E::UnknownHost => {
+            (Code::PermissionDenied, 403)
+        }
+        E::UnknownPerson | E::UnknownToken | E::UnknownSecret | E::UnknownNote => {
+            (Code::NotFound, 404)
+        }
+        E::NotSecured
+        | E::PersonExists
+        | E::LastAdmin
+        | E::SecretInUse
+        | E::CountersignatureNeeded
+        | E::CannotCountersign => (Code::FailedPrecondition, 409),
+        E::BrowserEditingOff | E::HostNotPaired | E::HostInstallFailed => {
             (Code::FailedPrecondition, 409)
         }
-        E::BrowserEditingOff | E::HostNotPaired | E::HostInstallFailed => (Code::FailedPrecondition, 409),
         E::NoOidcProvider => (Code::FailedPrecondition, 409),
         // A status of 500 or more would make clients treat this node as failed.
         E::OidcProviderFailed => (Code::FailedPrecondition, 424),
@@ -78,9 +104,13 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         E::RunDiskFull => (Code::ResourceExhausted, 507),
         E::TooLarge => (Code::ResourceExhausted, 413),
         E::UnknownDocument => (Code::NotFound, 404),
-        E::UnknownTag | E::UnknownCommand | E::UnknownNode | E::UnknownTask | E::UnknownAlarm | E::UnknownScope | E::UnknownInterlock => {
-            (Code::NotFound, 404)
-        }
+        E::UnknownTag
+        | E::UnknownCommand
+        | E::UnknownNode
+        | E::UnknownTask
+        | E::UnknownAlarm
+        | E::UnknownScope
+        | E::UnknownInterlock => (Code::NotFound, 404),
         E::UnknownRestore | E::UnknownRun => (Code::NotFound, 404),
         E::NotInitialised => (Code::FailedPrecondition, 503),
         E::AlreadyInitialised
@@ -136,25 +166,35 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         | E::PairingCodeInvalid
         | E::SetupCodeNeeded
         | E::AdminSocketOnly => (Code::PermissionDenied, 403),
-        E::Internal | E::DiskFull | E::TooManyOpenFiles | E::KeysUnusable | E::DataDirCorrupt | E::DataDirUnusable => (Code::Internal, 500),
+        E::Internal
+        | E::DiskFull
+        | E::TooManyOpenFiles
+        | E::KeysUnusable
+        | E::DataDirCorrupt
+        | E::DataDirUnusable => (Code::Internal, 500),
         _ => (Code::InvalidArgument, 400),
     }
 }
 
-/// Maximum length of a gRPC status message, which may quote the request. The message is sent twice in the headers, and clients accept at
-/// most 16 KiB of headers.
+/// Maximum length of a gRPC status message, which may quote the request. The message is sent twice
+/// in the headers, and clients accept at most 16 KiB of headers.
 const STATUS_MESSAGE_BYTES_MAX: usize = 3_000;
 
 impl From<ApiError> for Status {
     fn from(mut error: ApiError) -> Self {
         if error.message.len() > STATUS_MESSAGE_BYTES_MAX {
-            let end = (0..=STATUS_MESSAGE_BYTES_MAX).rfind(|end| error.message.is_char_boundary(*end)).unwrap_or(0);
+            let end = (0..=STATUS_MESSAGE_BYTES_MAX)
+                .rfind(|end| error.message.is_char_boundary(*end))
+                .unwrap_or(0);
             error.message.replace_range(end.., "...");
         }
         let details = ErrorDetails::with_error_info(
             error.code.to_string(),
             "labkeeper",
-            HashMap::from([("remedy".to_owned(), error.code.remedy().to_owned()), ("name".to_owned(), error.code.name().to_owned())]),
+            HashMap::from([
+                ("remedy".to_owned(), error.code.remedy().to_owned()),
+                ("name".to_owned(), error.code.name().to_owned()),
+            ]),
         );
         Self::with_error_details(statuses(error.code).0, error.message, details)
     }
@@ -165,7 +205,12 @@ impl From<Status> for ApiError {
     fn from(status: Status) -> Self {
         let info = status.get_details_error_info();
         let number = info.and_then(|info| info.reason.strip_prefix("LAB")?.parse().ok());
-        Self::new(number.and_then(ErrorCode::from_number).unwrap_or(ErrorCode::NodeUnreachable), status.message())
+        Self::new(
+            number
+                .and_then(ErrorCode::from_number)
+                .unwrap_or(ErrorCode::NodeUnreachable),
+            status.message(),
+        )
     }
 }
 
@@ -181,12 +226,24 @@ mod tests {
 
     #[test]
     fn grpc_status_carries_code_and_remedy() {
-        let status = Status::from(ApiError::new(ErrorCode::NoLeader, "two of three nodes are down"));
+        let status = Status::from(ApiError::new(
+            ErrorCode::NoLeader,
+            "two of three nodes are down",
+        ));
         assert_eq!(status.code(), Code::Unavailable);
         let info = status.get_details_error_info().expect("error info");
-        assert_eq!((info.reason.as_str(), info.domain.as_str()), ("LAB4001", "labkeeper"));
+        assert_eq!(
+            (info.reason.as_str(), info.domain.as_str()),
+            ("LAB4001", "labkeeper")
+        );
         assert_eq!(info.metadata["remedy"], ErrorCode::NoLeader.remedy());
-        assert_eq!(ApiError::from(status), ApiError::new(ErrorCode::NoLeader, "two of three nodes are down"));
-        assert_eq!(ApiError::from(Status::unavailable("tcp")), ApiError::new(ErrorCode::NodeUnreachable, "tcp"));
+        assert_eq!(
+            ApiError::from(status),
+            ApiError::new(ErrorCode::NoLeader, "two of three nodes are down")
+        );
+        assert_eq!(
+            ApiError::from(Status::unavailable("tcp")),
+            ApiError::new(ErrorCode::NodeUnreachable, "tcp")
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Sends one HTTP/1.1 request, directly or through a proxy. Each request uses a new connection, because requests are rare and a pooled
-//! connection may be dead.
+//! Sends one HTTP/1.1 request, directly or through a proxy. Each request uses a new connection,
+//! because requests are rare and a pooled connection may be dead.
 
 use crate::error::describe_error;
 use base64::Engine as _;
@@ -26,9 +26,11 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use tower::Service as _;
 
-/// The connect timeout. It allows for two lost SYN packets, which are retransmitted after 1 s and 2 s.
+/// The connect timeout. It allows for two lost SYN packets, which are retransmitted after 1 s and
+/// 2 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-/// The timeout for connecting and for the response's headers. It is enough for a busy service, and a retry follows within seconds.
+/// The timeout for connecting and for the response's headers. It is enough for a busy service, and
+/// a retry follows within seconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the body after the headers. It allows for a retransmission.
 const BODY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,27 +45,43 @@ pub struct HttpClient {
 }
 
 impl HttpClient {
-    /// Creates a client that uses the proxies of the environment, and stops reading a response's body at `body_bytes_max`.
+    /// Creates a client that uses the proxies of the environment, and stops reading a response's
+    /// body at `body_bytes_max`.
     #[must_use]
     pub fn new(body_bytes_max: usize) -> Self {
-        Self { proxies: Matcher::from_env(), body_bytes_max, tls: OnceLock::new() }
+        Self {
+            proxies: Matcher::from_env(),
+            body_bytes_max,
+            tls: OnceLock::new(),
+        }
     }
 
-    /// Sends a request. A login in the URL is sent by Basic authentication, unless `headers` has an `Authorization`. The response has as much
-    /// of its body as arrived in time.
+    /// Sends a request. A login in the URL is sent by Basic authentication, unless `headers` has an
+    /// `Authorization`. The response has as much of its body as arrived in time.
     ///
     /// # Errors
-    /// Fails unless the server responds in time. The error message omits the URL, which may contain a secret.
-    pub async fn send(&self, method: Method, url: &str, mut headers: HeaderMap, body: Vec<u8>) -> Result<Response<Vec<u8>>, String> {
+    /// Fails unless the server responds in time. The error message omits the URL, which may contain
+    /// a secret.
+    pub async fn send(
+        &self,
+        method: Method,
+        url: &str,
+        mut headers: HeaderMap,
+        body: Vec<u8>,
+    ) -> Result<Response<Vec<u8>>, String> {
         let invalid_url = || "the URL is invalid".to_owned();
         let (uri, login) = split_login(url).ok_or_else(invalid_url)?;
-        let host = uri.authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok()).ok_or_else(invalid_url)?;
+        let host = uri
+            .authority()
+            .and_then(|host| HeaderValue::from_str(host.as_str()).ok())
+            .ok_or_else(invalid_url)?;
         headers.insert(HOST, host);
         if let Some(login) = login {
             headers.entry(AUTHORIZATION).or_insert(login);
         }
         let proxy = self.proxies.intercept(&uri).filter(|_| !is_loopback(&uri));
-        // A proxy forwards a request without TLS itself, so it needs the whole URL. With TLS, it only provides a tunnel.
+        // A proxy forwards a request without TLS itself, so it needs the whole URL. With TLS, it
+        // only provides a tunnel.
         let target = match &proxy {
             Some(proxy) if !is_https(&uri) => {
                 if let Some(login) = proxy.basic_auth() {
@@ -71,33 +89,69 @@ impl HttpClient {
                 }
                 uri.to_string()
             }
-            _ => uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path())),
+            _ => uri.query().map_or_else(
+                || uri.path().to_owned(),
+                |query| format!("{}?{query}", uri.path()),
+            ),
         };
-        let mut request = Request::builder().method(method).uri(target).body(Full::from(body)).map_err(|_| invalid_url())?;
+        let mut request = Request::builder()
+            .method(method)
+            .uri(target)
+            .body(Full::from(body))
+            .map_err(|_| invalid_url())?;
         *request.headers_mut() = headers;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let error_prefix = if proxy.is_some() { "through the proxy: " } else { "" };
-        let timed_out = || format!("{error_prefix}no answer within {} s", REQUEST_TIMEOUT.as_secs());
-        let stream = timeout_at(deadline, self.connect(uri, proxy)).await.map_err(|_| timed_out())?;
+        let error_prefix = if proxy.is_some() {
+            "through the proxy: "
+        } else {
+            ""
+        };
+        let timed_out = || {
+            format!(
+                "{error_prefix}no answer within {} s",
+                REQUEST_TIMEOUT.as_secs()
+            )
+        };
+        let stream = timeout_at(deadline, self.connect(uri, proxy))
+            .await
+            .map_err(|_| timed_out())?;
         let stream = stream.map_err(|reason| format!("{error_prefix}{reason}"))?;
-        let (mut sender, connection) = http1::handshake::<_, Full<Bytes>>(stream).await.map_err(describe_error)?;
+        let (mut sender, connection) = http1::handshake::<_, Full<Bytes>>(stream)
+            .await
+            .map_err(describe_error)?;
         let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
-        let response = timeout_at(deadline, sender.send_request(request)).await.map_err(|_| timed_out())?.map_err(describe_error)?;
+        let response = timeout_at(deadline, sender.send_request(request))
+            .await
+            .map_err(|_| timed_out())?
+            .map_err(describe_error)?;
         let (head, body) = response.into_parts();
         let body = read_body(body, self.body_bytes_max).await;
         Ok(Response::from_parts(head, body))
     }
 
-    async fn connect(&self, uri: Uri, proxy: Option<Intercept>) -> Result<MaybeHttpsStream<TokioIo<TcpStream>>, String> {
-        if proxy.as_ref().is_some_and(|proxy| proxy.uri().scheme_str() != Some("http")) {
-            return Err("only a proxy with an http:// address is supported; correct the node's environment".to_owned());
+    async fn connect(
+        &self,
+        uri: Uri,
+        proxy: Option<Intercept>,
+    ) -> Result<MaybeHttpsStream<TokioIo<TcpStream>>, String> {
+        if proxy
+            .as_ref()
+            .is_some_and(|proxy| proxy.uri().scheme_str() != Some("http"))
+        {
+            return Err(
+                "only a proxy with an http:// address is supported; correct the node's environment"
+                    .to_owned(),
+            );
         }
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         if !is_https(&uri) {
             let connecting = tcp.call(proxy.map_or(uri, |proxy| proxy.uri().clone()));
-            return connecting.await.map(MaybeHttpsStream::Http).map_err(describe_error);
+            return connecting
+                .await
+                .map(MaybeHttpsStream::Http)
+                .map_err(describe_error);
         }
         let tls = self.tls.get_or_init(tls_config).clone()?;
         let connecting = match proxy {
@@ -120,25 +174,39 @@ fn describe_boxed(error: Box<dyn Error + Send + Sync>) -> String {
 
 /// Returns a configuration that trusts the host's CA certificates.
 fn tls_config() -> Result<Arc<ClientConfig>, String> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().map_err(describe_error)?;
-    let builder = builder.with_native_roots().map_err(|error| format!("this node has no CA certificates: {error}"))?;
+    let builder =
+        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = builder
+        .with_safe_default_protocol_versions()
+        .map_err(describe_error)?;
+    let builder = builder
+        .with_native_roots()
+        .map_err(|error| format!("this node has no CA certificates: {error}"))?;
     Ok(Arc::new(builder.with_no_client_auth()))
 }
 
-/// Returns the URL without its `user:password@`, and the `Authorization` header for that login. Returns `None` if the URL is invalid.
+/// Returns the URL without its `user:password@`, and the `Authorization` header for that login.
+/// Returns `None` if the URL is invalid.
 #[must_use]
 pub fn split_login(url: &str) -> Option<(Uri, Option<HeaderValue>)> {
     let uri: Uri = url.parse().ok()?;
-    let scheme = uri.scheme_str().filter(|scheme| ["http", "https"].contains(scheme))?;
-    let Some((login, host)) = uri.authority()?.as_str().rsplit_once('@') else { return Some((uri.clone(), None)) };
+    let scheme = uri
+        .scheme_str()
+        .filter(|scheme| ["http", "https"].contains(scheme))?;
+    let Some((login, host)) = uri.authority()?.as_str().rsplit_once('@') else {
+        return Some((uri.clone(), None));
+    };
     let mut credentials: Vec<u8> = percent_decode_str(login).collect();
     if !login.contains(':') {
         credentials.push(b':');
     }
-    let header = HeaderValue::from_str(&format!("Basic {}", BASE64_STANDARD.encode(credentials))).ok()?;
+    let header =
+        HeaderValue::from_str(&format!("Basic {}", BASE64_STANDARD.encode(credentials))).ok()?;
     let rest = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    Some((format!("{scheme}://{host}{rest}").parse().ok()?, Some(header)))
+    Some((
+        format!("{scheme}://{host}{rest}").parse().ok()?,
+        Some(header),
+    ))
 }
 
 fn is_https(uri: &Uri) -> bool {
@@ -148,14 +216,19 @@ fn is_https(uri: &Uri) -> bool {
 /// Checks whether the URL names this machine, which a proxy cannot reach under that name.
 fn is_loopback(uri: &Uri) -> bool {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    host.eq_ignore_ascii_case("localhost")
+        || host
+            .parse::<IpAddr>()
+            .is_ok_and(|address| address.is_loopback())
 }
 
 async fn read_body(mut body: Incoming, bytes_max: usize) -> Vec<u8> {
     let deadline = Instant::now() + BODY_TIMEOUT;
     let mut bytes = vec![];
     while bytes.len() < bytes_max {
-        let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await else { break };
+        let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await else {
+            break;
+        };
         bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
     }
     bytes
@@ -171,7 +244,8 @@ mod tests {
     use tokio::net::TcpListener;
     use tokio::task::JoinHandle;
 
-    /// Starts a server for one request without a body. Returns its address, and a task that yields the request.
+    /// Starts a server for one request without a body. Returns its address, and a task that yields
+    /// the request.
     async fn server(response: &'static str) -> (String, JoinHandle<String>) {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
@@ -181,7 +255,10 @@ mod tests {
             while !request.ends_with("\r\n\r\n") {
                 request.push(socket.read_u8().await.expect("a request").into());
             }
-            socket.write_all(response.as_bytes()).await.expect("an open connection");
+            socket
+                .write_all(response.as_bytes())
+                .await
+                .expect("an open connection");
             request
         });
         (address, task)
@@ -192,41 +269,99 @@ mod tests {
     #[tokio::test]
     async fn login_in_the_url_is_sent_by_basic_authentication() {
         let (address, request) = server(OK).await;
-        // The server is also configured as the proxy. A request through the proxy would name the whole URL.
-        let client = HttpClient { proxies: Matcher::builder().all(format!("http://{address}")).build(), ..HttpClient::new(100) };
+        // The server is also configured as the proxy. A request through the proxy would name the
+        // whole URL.
+        let client = HttpClient {
+            proxies: Matcher::builder().all(format!("http://{address}")).build(),
+            ..HttpClient::new(100)
+        };
         let response = client
-            .send(Method::POST, &format!("http://lab:word@{address}/alarms?a=1"), HeaderMap::new(), vec![])
+            .send(
+                Method::POST,
+                &format!("http://lab:word@{address}/alarms?a=1"),
+                HeaderMap::new(),
+                vec![],
+            )
             .await
             .expect("a response");
         assert_eq!(response.into_body(), b"ok");
         let request = request.await.expect("a request");
-        assert!(request.starts_with("POST /alarms?a=1 HTTP/1.1\r\n"), "{request}");
-        assert!(request.contains("\r\nauthorization: Basic bGFiOndvcmQ=\r\n"), "{request}");
-        assert!(request.contains(&format!("\r\nhost: {address}\r\n")), "{request}");
+        assert!(
+            request.starts_with("POST /alarms?a=1 HTTP/1.1\r\n"),
+            "{request}"
+        );
+        assert!(
+            request.contains("\r\nauthorization: Basic bGFiOndvcmQ=\r\n"),
+            "{request}"
+        );
+        assert!(
+            request.contains(&format!("\r\nhost: {address}\r\n")),
+            "{request}"
+        );
     }
 
     #[tokio::test]
     async fn proxy_receives_the_whole_url_and_its_own_login() {
         let (address, request) = server(OK).await;
-        let client = HttpClient { proxies: Matcher::builder().http(format!("http://lab:word@{address}")).build(), ..HttpClient::new(100) };
-        client.send(Method::POST, "http://pager.invalid/alarms", HeaderMap::new(), vec![]).await.expect("a response");
+        let client = HttpClient {
+            proxies: Matcher::builder()
+                .http(format!("http://lab:word@{address}"))
+                .build(),
+            ..HttpClient::new(100)
+        };
+        client
+            .send(
+                Method::POST,
+                "http://pager.invalid/alarms",
+                HeaderMap::new(),
+                vec![],
+            )
+            .await
+            .expect("a response");
         let request = request.await.expect("a request");
-        assert!(request.starts_with("POST http://pager.invalid/alarms HTTP/1.1\r\n"), "{request}");
-        assert!(request.contains("\r\nproxy-authorization: Basic bGFiOndvcmQ=\r\n"), "{request}");
+        assert!(
+            request.starts_with("POST http://pager.invalid/alarms HTTP/1.1\r\n"),
+            "{request}"
+        );
+        assert!(
+            request.contains("\r\nproxy-authorization: Basic bGFiOndvcmQ=\r\n"),
+            "{request}"
+        );
     }
 
     #[tokio::test]
     async fn proxy_sees_only_the_host_of_an_https_url() {
         let (address, request) = server("HTTP/1.1 403 Forbidden\r\n\r\n").await;
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let builder = builder.with_safe_default_protocol_versions().expect("protocol versions");
-        let tls = builder.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
-        let proxies = Matcher::builder().https(format!("http://{address}")).build();
-        let client = HttpClient { proxies, body_bytes_max: 100, tls: OnceLock::from(Ok(Arc::new(tls))) };
-        let reason =
-            client.send(Method::POST, "https://ann:k3y@pager.invalid/k3y", HeaderMap::new(), vec![]).await.expect_err("the proxy refuses");
+        let builder =
+            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = builder
+            .with_safe_default_protocol_versions()
+            .expect("protocol versions");
+        let tls = builder
+            .with_root_certificates(rustls::RootCertStore::empty())
+            .with_no_client_auth();
+        let proxies = Matcher::builder()
+            .https(format!("http://{address}"))
+            .build();
+        let client = HttpClient {
+            proxies,
+            body_bytes_max: 100,
+            tls: OnceLock::from(Ok(Arc::new(tls))),
+        };
+        let reason = client
+            .send(
+                Method::POST,
+                "https://ann:k3y@pager.invalid/k3y",
+                HeaderMap::new(),
+                vec![],
+            )
+            .await
+            .expect_err("the proxy refuses");
         assert!(reason.starts_with("through the proxy: "), "{reason}");
-        assert_eq!(request.await.expect("a request"), "CONNECT pager.invalid:443 HTTP/1.1\r\nHost: pager.invalid:443\r\n\r\n");
+        assert_eq!(
+            request.await.expect("a request"),
+            "CONNECT pager.invalid:443 HTTP/1.1\r\nHost: pager.invalid:443\r\n\r\n"
+        );
     }
 
     proptest! {

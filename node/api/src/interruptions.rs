@@ -1,4 +1,5 @@
-//! Describes how a new site configuration interrupts devices, for `site plan`. It uses the same decision as the owners. Does no I/O.
+//! Describes how a new site configuration interrupts devices, for `site plan`. It uses the same
+//! decision as the owners. Does no I/O.
 
 use labkeeper_field::capabilities;
 use labkeeper_field::segment::reconfigure::SegmentEdit;
@@ -18,56 +19,112 @@ pub(crate) struct SiteEdit<'a> {
 
 impl<'a> SiteEdit<'a> {
     /// `moves` is the result of [`Machine::moves_that_raise_epochs`].
-    pub(crate) fn new(old: &'a SiteSpec, new: &'a SiteSpec, moves: &BTreeSet<(Name, Name)>) -> Self {
-        let segments = old.segments.keys().filter(|segment| !moves.iter().any(|(_, to)| to == *segment));
-        Self { old, new, segments: segments.map(|segment| (segment, SegmentEdit::new(old, new, segment.as_str()))).collect() }
+    pub(crate) fn new(
+        old: &'a SiteSpec,
+        new: &'a SiteSpec,
+        moves: &BTreeSet<(Name, Name)>,
+    ) -> Self {
+        let segments = old
+            .segments
+            .keys()
+            .filter(|segment| !moves.iter().any(|(_, to)| to == *segment));
+        Self {
+            old,
+            new,
+            segments: segments
+                .map(|segment| (segment, SegmentEdit::new(old, new, segment.as_str())))
+                .collect(),
+        }
     }
 
     /// Returns whether the connection to a device's address stays open.
     pub(crate) fn keeps_connection(&self, device: &DeviceSpec) -> bool {
-        self.segments.get(&device.segment).is_some_and(|edit| edit.keeps_connection(&device.address))
+        self.segments
+            .get(&device.segment)
+            .is_some_and(|edit| edit.keeps_connection(&device.address))
     }
 
     /// Returns one entry for each device that stops or restarts.
     pub(crate) fn interruptions(&self, machine: &Machine) -> Vec<v1::Interruption> {
         let mut commands: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-        for command in self.old.segments.keys().flat_map(|segment| machine.outstanding(segment.as_str())) {
-            commands.entry(command.tag.device()).or_default().extend(self.effect_on_command(command));
+        for command in self
+            .old
+            .segments
+            .keys()
+            .flat_map(|segment| machine.outstanding(segment.as_str()))
+        {
+            commands
+                .entry(command.tag.device())
+                .or_default()
+                .extend(self.effect_on_command(command));
         }
-        let successors: BTreeMap<_, _> =
-            self.old.segments.keys().filter_map(|segment| Some((segment, machine.successor_under(self.new, segment)?))).collect();
+        let successors: BTreeMap<_, _> = self
+            .old
+            .segments
+            .keys()
+            .filter_map(|segment| Some((segment, machine.successor_under(self.new, segment)?)))
+            .collect();
         let describe = |(name, device): (&Name, &DeviceSpec)| {
-            let handover =
-                || Some(format!("it restarts when its segment moves to {}", machine.node_name(*successors.get(&device.segment)?)));
+            let handover = || {
+                Some(format!(
+                    "it restarts when its segment moves to {}",
+                    machine.node_name(*successors.get(&device.segment)?)
+                ))
+            };
             let mut effects = vec![self.effect_on_device(name, device).or_else(handover)?];
             effects.extend(commands.remove(name.as_str()).unwrap_or_default());
             effects.extend(self.policies(machine, name));
-            Some(v1::Interruption { device: name.to_string(), description: effects.join("; ") })
+            Some(v1::Interruption {
+                device: name.to_string(),
+                description: effects.join("; "),
+            })
         };
         self.old.devices.iter().filter_map(describe).collect()
     }
 
     fn effect_on_device(&self, name: &Name, old: &DeviceSpec) -> Option<String> {
-        let Some(new) = self.new.devices.get(name) else { return Some("it is removed".into()) };
+        let Some(new) = self.new.devices.get(name) else {
+            return Some("it is removed".into());
+        };
         if new.segment != old.segment {
             return Some(format!("it restarts in the segment {}", new.segment));
         }
         let Some(edit) = self.segments.get(&old.segment) else {
-            return Some("it restarts, because its segment needs a new epoch for a device that moves there".into());
+            return Some(
+                "it restarts, because its segment needs a new epoch for a device that moves there"
+                    .into(),
+            );
         };
         let reconnects = capabilities(old).has_instrument && !edit.keeps_connection(&old.address);
-        edit.changed.contains(name).then(|| if reconnects { "its driver restarts and reconnects" } else { "its driver restarts" }.into())
+        edit.changed.contains(name).then(|| {
+            if reconnects {
+                "its driver restarts and reconnects"
+            } else {
+                "its driver restarts"
+            }
+            .into()
+        })
     }
 
     fn effect_on_command(&self, command: &TagCommand) -> Option<String> {
         let tag = command.tag.tag();
         match command.kind {
-            CommandKind::Action if command.state() == CommandState::Dispatched => Some(format!("the running action {tag} is interrupted")),
-            CommandKind::Setpoint if command.state() == CommandState::Written => {
-                let fate = if self.new.tag(&command.tag).is_some() { "stays open" } else { "is cancelled" };
-                Some(format!("the command for {tag} {fate}, and the device continues to its setpoint"))
+            CommandKind::Action if command.state() == CommandState::Dispatched => {
+                Some(format!("the running action {tag} is interrupted"))
             }
-            _ if self.new.tag(&command.tag).is_none() => Some(format!("the command for {tag} is cancelled")),
+            CommandKind::Setpoint if command.state() == CommandState::Written => {
+                let fate = if self.new.tag(&command.tag).is_some() {
+                    "stays open"
+                } else {
+                    "is cancelled"
+                };
+                Some(format!(
+                    "the command for {tag} {fate}, and the device continues to its setpoint"
+                ))
+            }
+            _ if self.new.tag(&command.tag).is_none() => {
+                Some(format!("the command for {tag} is cancelled"))
+            }
             CommandKind::Setpoint => Some(format!("the command for {tag} pauses")),
             CommandKind::Action => None,
         }
@@ -76,8 +133,15 @@ impl<'a> SiteEdit<'a> {
     /// Names the setpoints whose takeover policy may write or hold them.
     fn policies(&self, machine: &Machine, name: &Name) -> Option<String> {
         let device = self.new.devices.get(name)?;
-        let has_setpoint = |tag: &Name| machine.setpoint(&TagPath::new(&device.segment, name, tag)).is_some();
-        let tags = device.tags.iter().filter(|(tag, spec)| spec.takeover != Takeover::Adopt && has_setpoint(tag));
+        let has_setpoint = |tag: &Name| {
+            machine
+                .setpoint(&TagPath::new(&device.segment, name, tag))
+                .is_some()
+        };
+        let tags = device
+            .tags
+            .iter()
+            .filter(|(tag, spec)| spec.takeover != Takeover::Adopt && has_setpoint(tag));
         let tags: Vec<&str> = tags.map(|(tag, _)| tag.as_str()).collect();
         (!tags.is_empty()).then(|| format!("the takeover policy applies to {}", tags.join(", ")))
     }

@@ -1,13 +1,16 @@
-//! The services of the client API. `labkeeper-server` offers them over gRPC and HTTP, and the EPICS servers call them directly. This crate
-//! must not depend on those transports.
+//! The services of the client API. `labkeeper-server` offers them over gRPC and HTTP, and the EPICS
+//! servers call them directly. This crate must not depend on those transports.
 //!
-//! Any node serves any request. The Raft layer forwards leader-only work to the leader, in at most one hop.
+//! Any node serves any request. The Raft layer forwards leader-only work to the leader, in at most
+//! one hop.
 //!
 //! Where requests are checked:
-//! - Authentication and authorization: `auth`. `node/server/src/table.rs` lists the permission that each call requires.
-//! - Rate limits: `auth` limits unauthenticated connections per address, concurrent calls per token and password guesses.
-//!   `commit` limits pending proposals.
-//! - Deduplication: `commit` attaches the request id that makes an operation idempotent. The state machine detects the duplicates.
+//! - Authentication and authorization: `auth`. `node/server/src/table.rs` lists the permission that
+//!   each call requires.
+//! - Rate limits: `auth` limits unauthenticated connections per address, concurrent calls per token
+//!   and password guesses. `commit` limits pending proposals.
+//! - Deduplication: `commit` attaches the request id that makes an operation idempotent. The state
+//!   machine detects the duplicates.
 
 pub mod access;
 pub mod alarms;

@@ -7,28 +7,41 @@ use labkeeper_model::{TagPath, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::codec::ramp_state_to_wire;
 
-/// Converts a ramp. The time to the target is omitted while the tag has a write hold or its segment has no owner, because the ramp does not
-/// move then. A ramp that is paused after an outage is shown as held.
+/// Converts a ramp. The time to the target is omitted while the tag has a write hold or its segment
+/// has no owner, because the ramp does not move then. A ramp that is paused after an outage is
+/// shown as held.
 #[must_use]
 pub fn to_wire(machine: &Machine, tag: &TagPath, ramp: &Ramp) -> v1::Ramp {
     let is_paused = machine.is_paused_by_outage(&Work::Ramp(tag.clone()));
-    let is_moving = !is_paused && machine.hold(tag).is_none() && machine.ownership(tag.segment()).owner.is_some();
+    let is_moving = !is_paused
+        && machine.hold(tag).is_none()
+        && machine.ownership(tag.segment()).owner.is_some();
     v1::Ramp {
-        state: ramp_state_to_wire(if is_paused { RampState::Paused } else { ramp.state }).into(),
+        state: ramp_state_to_wire(if is_paused {
+            RampState::Paused
+        } else {
+            ramp.state
+        })
+        .into(),
         target: Some((&ramp.target).into()),
         rate_per_s: ramp.rate_per_s,
         start: ramp.start.as_ref().map(|(value, _)| value.into()),
         at: ramp.position.as_ref().map(Into::into),
         time_to_target_s: time_to_target_s(ramp, clock::now()).filter(|_| is_moving),
         since_unix_ms: ramp.since.as_millis(),
-        by: if is_paused { "an outage".to_owned() } else { ramp.by.clone() },
+        by: if is_paused {
+            "an outage".to_owned()
+        } else {
+            ramp.by.clone()
+        },
     }
 }
 
-/// Returns the time until the ramp reaches its target, rounded up to whole seconds. That is precise enough for users, and watchers get at
-/// most one update per second.
+/// Returns the time until the ramp reaches its target, rounded up to whole seconds. That is precise
+/// enough for users, and watchers get at most one update per second.
 fn time_to_target_s(ramp: &Ramp, now: Timestamp) -> Option<f64> {
-    ramp.arrival().map(|arrival| arrival.saturating_since(now).as_secs_f64().ceil())
+    ramp.arrival()
+        .map(|arrival| arrival.saturating_since(now).as_secs_f64().ceil())
 }
 
 #[cfg(test)]
@@ -53,12 +66,37 @@ mod tests {
             reason: String::new(),
         };
         let at = |ms| time_to_target_s(&ramping, Timestamp::from_millis(ms));
-        assert_eq!([at(10_000), at(11_500), at(14_000), at(60_000)], [Some(4.0), Some(3.0), Some(0.0), Some(0.0)]);
-        let others = [RampState::Paused, RampState::Stopping, RampState::Stopped, RampState::Done];
+        assert_eq!(
+            [at(10_000), at(11_500), at(14_000), at(60_000)],
+            [Some(4.0), Some(3.0), Some(0.0), Some(0.0)]
+        );
+        let others = [
+            RampState::Paused,
+            RampState::Stopping,
+            RampState::Stopped,
+            RampState::Done,
+        ];
         for state in others {
-            assert_eq!(time_to_target_s(&Ramp { state, ..ramping.clone() }, start), None, "{state:?}");
+            assert_eq!(
+                time_to_target_s(
+                    &Ramp {
+                        state,
+                        ..ramping.clone()
+                    },
+                    start
+                ),
+                None,
+                "{state:?}"
+            );
         }
-        let unstarted = Ramp { start: None, ..ramping };
-        assert_eq!(time_to_target_s(&unstarted, start), None, "the ramp has not started");
+        let unstarted = Ramp {
+            start: None,
+            ..ramping
+        };
+        assert_eq!(
+            time_to_target_s(&unstarted, start),
+            None,
+            "the ramp has not started"
+        );
     }
 }

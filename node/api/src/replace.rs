@@ -4,8 +4,8 @@
 //!   joins as NAME-new and catches up ──► NAME is removed; one joint change moves its vote ──► NAME-new renames itself to NAME
 //! ```
 //!
-//! The site therefore never has fewer voters than before. Each step is an ordinary membership operation, and a repeated request resumes
-//! where the last one stopped.
+//! The site therefore never has fewer voters than before. Each step is an ordinary membership
+//! operation, and a repeated request resumes where the last one stopped.
 
 use crate::cluster::Membership;
 use crate::error::ApiError;
@@ -20,17 +20,22 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// How long to wait for the new node's lease session, which it needs to take over the old node's segments. The new node first probes dead
-/// members for a second, and then commits the session.
+/// How long to wait for the new node's lease session, which it needs to take over the old node's
+/// segments. The new node first probes dead members for a second, and then commits the session.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
-/// The capacity of the progress channel. It holds the three stages of a join, plus the final result.
+/// The capacity of the progress channel. It holds the three stages of a join, plus the final
+/// result.
 const STAGE_QUEUE_LEN: usize = 4;
 
 type Stage = Result<v1::JoinClusterResponse, tonic::Status>;
 
 impl Membership {
     /// Joins a site, or replaces a node if the request names one. Streams each stage.
-    pub(crate) fn join_or_replace(&self, request: v1::JoinClusterRequest, code: Option<JoinCode>) -> ReceiverStream<Stage> {
+    pub(crate) fn join_or_replace(
+        &self,
+        request: v1::JoinClusterRequest,
+        code: Option<JoinCode>,
+    ) -> ReceiverStream<Stage> {
         if request.replaces.is_empty() {
             return self.join(request.to, code);
         }
@@ -43,35 +48,63 @@ impl Membership {
         ReceiverStream::new(stages)
     }
 
-    async fn replace(&self, mut request: v1::JoinClusterRequest, code: Option<JoinCode>, out: &mpsc::Sender<Stage>) -> Stage {
+    async fn replace(
+        &self,
+        mut request: v1::JoinClusterRequest,
+        code: Option<JoinCode>,
+        out: &mpsc::Sender<Stage>,
+    ) -> Stage {
         let name = self.me.name.as_str();
         let temporary = self.with_temporary_name(&request.replaces)?;
         if request.to.is_empty() {
             let no_seed = || {
-                ApiError::new(ErrorCode::SeedUnreachable, "none of this node's seeds responds as a member of a site; specify one with --to")
+                ApiError::new(
+                    ErrorCode::SeedUnreachable,
+                    "none of this node's seeds responds as a member of a site; specify one with --to",
+                )
             };
             request.to = self.cluster.seed_with_a_site().await.ok_or_else(no_seed)?;
         }
         let mut joining = temporary.join(request.to, code).into_inner();
         while let Some(stage) = joining.recv().await {
-            // Drop the join's message, because its text about voting does not apply to a replacement. The client may have disconnected.
-            let _ = out.try_send(Ok(v1::JoinClusterResponse { message: String::new(), ..stage? }));
+            // Drop the join's message, because its text about voting does not apply to a
+            // replacement. The client may have disconnected.
+            let _ = out.try_send(Ok(v1::JoinClusterResponse {
+                message: String::new(),
+                ..stage?
+            }));
         }
-        let node_id = self.cluster.identity().map_or(NodeId(0), |identity| identity.node_id);
+        let node_id = self
+            .cluster
+            .identity()
+            .map_or(NodeId(0), |identity| identity.node_id);
         let _ = timeout(SESSION_TIMEOUT, self.wait_for_session(node_id)).await;
-        if self.instance_with_own_name().is_some_and(|instance| instance != self.me.instance) {
+        if self
+            .instance_with_own_name()
+            .is_some_and(|instance| instance != self.me.instance)
+        {
             self.leave(name, &format!("the new {name}")).await?;
         }
-        self.cluster.announce(self.me.clone()).await.map_err(cluster_error)?;
-        let message = format!("replaced {name}: the new node has id {node_id}, and the old node was removed");
-        Ok(v1::JoinClusterResponse { stage: "replaced".to_owned(), node_id: node_id.0, message })
+        self.cluster
+            .announce(self.me.clone())
+            .await
+            .map_err(cluster_error)?;
+        let message =
+            format!("replaced {name}: the new node has id {node_id}, and the old node was removed");
+        Ok(v1::JoinClusterResponse {
+            stage: "replaced".to_owned(),
+            node_id: node_id.0,
+            message,
+        })
     }
 
     /// Returns a copy of this service that uses the node's temporary name.
     fn with_temporary_name(&self, replaced: &str) -> Result<Self, ApiError> {
         let name = self.me.name.as_str();
         if replaced != name {
-            let message = format!("this node is {name}; to replace {replaced}, its node.toml must give it that name");
+            let message = format!(
+                "this node is {name}; to replace {replaced}, its node.toml must give it that name"
+            );
             return Err(ApiError::new(ErrorCode::BadRequest, message));
         }
         if self.instance_with_own_name() == Some(self.me.instance) {
@@ -80,17 +113,32 @@ impl Membership {
                 format!("this is the site's current {name}; --endpoint must name the new machine"),
             ));
         }
-        let name = Name::new(&temporary_name(name)).map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
-        Ok(Self { me: NodeInfo { name, ..self.me.clone() }, ..self.clone() })
+        let name = Name::new(&temporary_name(name))
+            .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+        Ok(Self {
+            me: NodeInfo {
+                name,
+                ..self.me.clone()
+            },
+            ..self.clone()
+        })
     }
 
     /// Returns the instance id of the site member that currently has this node's name.
     fn instance_with_own_name(&self) -> Option<[u8; 16]> {
-        self.cluster.read(|machine| machine.node_by_name(self.me.name.as_str()).map(|(_, node)| node.instance))
+        self.cluster.read(|machine| {
+            machine
+                .node_by_name(self.me.name.as_str())
+                .map(|(_, node)| node.instance)
+        })
     }
 
     async fn wait_for_session(&self, node_id: NodeId) {
         let mut applied = self.cluster.applied();
-        while self.cluster.read(|machine| machine.session(node_id).is_none()) && applied.changed().await.is_ok() {}
+        while self
+            .cluster
+            .read(|machine| machine.session(node_id).is_none())
+            && applied.changed().await.is_ok()
+        {}
     }
 }

@@ -22,7 +22,13 @@ pub const WAIT_MAX: Duration = Duration::from_secs(60);
 pub fn wait_until(wait_ms_max: u32) -> Result<Instant, ApiError> {
     let wait = Duration::from_millis(wait_ms_max.into());
     if wait > WAIT_MAX {
-        return Err(ApiError::new(ErrorCode::BadRequest, format!("wait_ms_max is {wait_ms_max}, more than {}", WAIT_MAX.as_millis())));
+        return Err(ApiError::new(
+            ErrorCode::BadRequest,
+            format!(
+                "wait_ms_max is {wait_ms_max}, more than {}",
+                WAIT_MAX.as_millis()
+            ),
+        ));
     }
     Ok(Instant::now() + if wait.is_zero() { WAIT_DEFAULT } else { wait })
 }
@@ -32,7 +38,12 @@ pub fn wait_until(wait_ms_max: u32) -> Result<Instant, ApiError> {
 /// # Errors
 /// Fails if it is not a UUID.
 pub fn id(text: &str) -> Result<CommandId, ApiError> {
-    CommandId::parse(text).ok_or_else(|| ApiError::new(ErrorCode::BadCommandId, format!("id: {text:?} is not a UUID")))
+    CommandId::parse(text).ok_or_else(|| {
+        ApiError::new(
+            ErrorCode::BadCommandId,
+            format!("id: {text:?} is not a UUID"),
+        )
+    })
 }
 
 /// Parses a tag path.
@@ -40,11 +51,16 @@ pub fn id(text: &str) -> Result<CommandId, ApiError> {
 /// # Errors
 /// Fails if the path is malformed.
 pub fn tag(text: &str) -> Result<TagPath, ApiError> {
-    TagPath::parse(text).map_err(|error| ApiError::new(ErrorCode::UnknownTag, format!("tag: {text:?}: {error}")))
+    TagPath::parse(text)
+        .map_err(|error| ApiError::new(ErrorCode::UnknownTag, format!("tag: {text:?}: {error}")))
 }
 
 fn deadline(unix_ms: i64, now: Timestamp) -> Timestamp {
-    if unix_ms == 0 { now.saturating_add(DEADLINE_DEFAULT) } else { Timestamp::from_millis(unix_ms) }
+    if unix_ms == 0 {
+        now.saturating_add(DEADLINE_DEFAULT)
+    } else {
+        Timestamp::from_millis(unix_ms)
+    }
 }
 
 fn bad_request(message: String) -> ApiError {
@@ -55,12 +71,19 @@ fn bad_request(message: String) -> ApiError {
 ///
 /// # Errors
 /// Fails if the id, the tag or the value is malformed.
-pub fn setpoint(request: v1::SetSetpointRequest, now: Timestamp) -> Result<(SetpointRequest, RequestOrigin), ApiError> {
-    let value = request.value.ok_or_else(|| bad_request("value: missing".into()))?;
+pub fn setpoint(
+    request: v1::SetSetpointRequest,
+    now: Timestamp,
+) -> Result<(SetpointRequest, RequestOrigin), ApiError> {
+    let value = request
+        .value
+        .ok_or_else(|| bad_request("value: missing".into()))?;
     let parsed = SetpointRequest {
         id: id(&request.id)?,
         tag: tag(&request.tag)?,
-        value: value.try_into().map_err(|error| bad_request(format!("value: {error}")))?,
+        value: value
+            .try_into()
+            .map_err(|error| bad_request(format!("value: {error}")))?,
         expected_revision: request.expected_revision.map(Revision),
         deadline: deadline(request.deadline_unix_ms, now),
         ramp_per_s: request.ramp_per_s,
@@ -72,11 +95,18 @@ pub fn setpoint(request: v1::SetSetpointRequest, now: Timestamp) -> Result<(Setp
 ///
 /// # Errors
 /// Fails if the id, the tag or the value is malformed.
-pub fn action(request: v1::RunActionRequest, now: Timestamp) -> Result<(ActionRequest, RequestOrigin), ApiError> {
+pub fn action(
+    request: v1::RunActionRequest,
+    now: Timestamp,
+) -> Result<(ActionRequest, RequestOrigin), ApiError> {
     let parsed = ActionRequest {
         id: id(&request.id)?,
         tag: tag(&request.tag)?,
-        value: request.value.map(TryInto::try_into).transpose().map_err(|error| bad_request(format!("value: {error}")))?,
+        value: request
+            .value
+            .map(TryInto::try_into)
+            .transpose()
+            .map_err(|error| bad_request(format!("value: {error}")))?,
         deadline: deadline(request.deadline_unix_ms, now),
         arguments: request.arguments_json,
         sender: ActionSender::Client,

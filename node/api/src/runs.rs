@@ -13,7 +13,8 @@ use labkeeper_raft::codec::run_records::record_to_wire;
 use labkeeper_raft::codec::runs::{append_from_wire, device_from_wire, run_to_wire};
 use std::sync::Arc;
 
-/// Maximum number of steps in a page. Copying their references under the state's lock takes microseconds.
+/// Maximum number of steps in a page. Copying their references under the state's lock takes
+/// microseconds.
 const PAGE_STEPS_MAX: u32 = 1_000;
 
 pub(crate) fn bad_request(error: &ConvertError) -> ApiError {
@@ -24,22 +25,43 @@ pub(crate) fn bad_request(error: &ConvertError) -> ApiError {
 ///
 /// # Errors
 /// Fails if the device is not configured, or if a linearizable read finds no leader.
-pub async fn get(cluster: &Proposals, request: v1::GetRunRequest) -> Result<v1::GetRunResponse, ApiError> {
+pub async fn get(
+    cluster: &Proposals,
+    request: v1::GetRunRequest,
+) -> Result<v1::GetRunResponse, ApiError> {
     let device = device_from_wire(&request.device).map_err(|error| bad_request(&error))?;
     if request.linearizable {
         cluster.auth().catch_up().await?;
     }
     if !cluster.read(|machine| machine.site().devices.contains_key(&device)) {
-        return Err(ApiError::new(ErrorCode::UnknownScope, format!("{device} is not a device of this site")));
+        return Err(ApiError::new(
+            ErrorCode::UnknownScope,
+            format!("{device} is not a device of this site"),
+        ));
     }
-    let limit = if request.limit == 0 { PAGE_STEPS_MAX } else { request.limit.min(PAGE_STEPS_MAX) };
+    let limit = if request.limit == 0 {
+        PAGE_STEPS_MAX
+    } else {
+        request.limit.min(PAGE_STEPS_MAX)
+    };
     // This is read first, so that a run that is shown as resumed has its extended waits.
     let work = [Work::Program(device.clone()), Work::Actor(device.clone())];
-    let suspended = cluster.read(|machine| work.iter().any(|work| machine.suspension(work).is_some()));
+    let suspended =
+        cluster.read(|machine| work.iter().any(|work| machine.suspension(work).is_some()));
     let (found, record, finished_start) = cluster.read(|machine| {
-        let found = machine.program_run(&device).map(|run| (page(run, request.from, limit), run.steps.len()));
-        let idle_queue = machine.run_records().queues.get(&device).filter(|queue| queue.current.is_none());
-        (found, machine.record_of_journal(&device).cloned(), idle_queue.and_then(|queue| queue.last_start))
+        let found = machine
+            .program_run(&device)
+            .map(|run| (page(run, request.from, limit), run.steps.len()));
+        let idle_queue = machine
+            .run_records()
+            .queues
+            .get(&device)
+            .filter(|queue| queue.current.is_none());
+        (
+            found,
+            machine.record_of_journal(&device).cloned(),
+            idle_queue.and_then(|queue| queue.last_start),
+        )
     });
     Ok(v1::GetRunResponse {
         run: found.as_ref().map(|(run, _)| run_to_wire(&device, run)),
@@ -52,21 +74,44 @@ pub async fn get(cluster: &Proposals, request: v1::GetRunRequest) -> Result<v1::
 
 /// Returns a copy of a run that has only the steps of one page.
 fn page(run: &Run, from: Option<u32>, limit: u32) -> Run {
-    let first = from.map_or(run.steps.len().saturating_sub(limit as usize), |from| from as usize);
+    let first = from.map_or(run.steps.len().saturating_sub(limit as usize), |from| {
+        from as usize
+    });
     let mut budget = PageBudget::new(limit);
-    let steps = run.steps.iter().skip(first).take_while(|step| budget.try_add(step.bytes())).map(Arc::clone).collect();
-    Run { id: run.id.clone(), writer: run.writer.clone(), code: run.code.clone(), end: run.end.clone(), steps, ..*run }
+    let steps = run
+        .steps
+        .iter()
+        .skip(first)
+        .take_while(|step| budget.try_add(step.bytes()))
+        .map(Arc::clone)
+        .collect();
+    Run {
+        id: run.id.clone(),
+        writer: run.writer.clone(),
+        code: run.code.clone(),
+        end: run.end.clone(),
+        steps,
+        ..*run
+    }
 }
 
 /// Commits a change to a run journal.
 ///
 /// # Errors
-/// Fails if the request is malformed, another process is the journal's writer, or no quorum commits the change in time.
-pub async fn append(cluster: &Proposals, request: v1::AppendRunRequest) -> Result<v1::AppendRunResponse, ApiError> {
+/// Fails if the request is malformed, another process is the journal's writer, or no quorum commits
+/// the change in time.
+pub async fn append(
+    cluster: &Proposals,
+    request: v1::AppendRunRequest,
+) -> Result<v1::AppendRunResponse, ApiError> {
     let (change, actor) = append_from_wire(request).map_err(|error| bad_request(&error))?;
     change.check()?;
     let device = change.device.clone();
-    commit_and_wait(cluster, Operation::AppendRun(change).into_command(RequestOrigin::new(actor, ""))).await?;
+    commit_and_wait(
+        cluster,
+        Operation::AppendRun(change).into_command(RequestOrigin::new(actor, "")),
+    )
+    .await?;
     Ok(cluster.read(|machine| v1::AppendRunResponse {
         time_unix_ns: machine.time().0,
         suspended: machine.suspension(&Work::Program(device.clone())).is_some(),

@@ -32,7 +32,11 @@ impl Services {
     /// Returns the access to the files of runs.
     #[must_use]
     pub fn run_files(&self) -> RunFiles {
-        RunFiles { cluster: self.tags.cluster.clone(), recorder: self.history.recorder().clone(), peers: self.tags.peers.clone() }
+        RunFiles {
+            cluster: self.tags.cluster.clone(),
+            recorder: self.history.recorder().clone(),
+            peers: self.tags.peers.clone(),
+        }
     }
 }
 

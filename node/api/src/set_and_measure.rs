@@ -1,7 +1,9 @@
-//! Serves one point of a sweep in one call: sets several tags, waits until they are verified, and measures (ADR 0072).
+//! Serves one point of a sweep in one call: sets several tags, waits until they are verified, and
+//! measures (ADR 0072).
 //!
-//! The form of the request and the permission for each setpoint are checked before the first commit. Later refusals are part of the
-//! response, because a refused call would tell the client that nothing was written.
+//! The form of the request and the permission for each setpoint are checked before the first
+//! commit. Later refusals are part of the response, because a refused call would tell the client
+//! that nothing was written.
 
 use crate::commit::{AuthorizedCommand, ProposalSlot};
 use crate::error::ApiError;
@@ -30,20 +32,30 @@ struct Prepared<'a> {
 /// Serves `TagService.SetAndMeasure`.
 ///
 /// # Errors
-/// Fails without a write if the request is malformed, or the caller may not set one of the tags. Also fails if too many requests are
-/// pending, or no quorum commits a setpoint in time. The client then retries with the same ids.
-pub async fn serve(services: &Services, request: v1::SetAndMeasureRequest) -> Result<v1::SetAndMeasureResponse, ApiError> {
+/// Fails without a write if the request is malformed, or the caller may not set one of the tags.
+/// Also fails if too many requests are pending, or no quorum commits a setpoint in time. The client
+/// then retries with the same ids.
+pub async fn serve(
+    services: &Services,
+    request: v1::SetAndMeasureRequest,
+) -> Result<v1::SetAndMeasureResponse, ApiError> {
     let until = request::wait_until(request.wait_ms_max)?;
     check_setpoints(&request.setpoints)?;
     // A retry must return its commands, even if an edit has removed a measured tag since.
-    let is_retry = services
-        .cluster
-        .read(|machine| request.setpoints.iter().any(|setpoint| request::id(&setpoint.id).is_ok_and(|id| machine.command(&id).is_some())));
+    let is_retry = services.cluster.read(|machine| {
+        request.setpoints.iter().any(|setpoint| {
+            request::id(&setpoint.id).is_ok_and(|id| machine.command(&id).is_some())
+        })
+    });
     if !is_retry && let Some(measure) = &request.measure {
         request::wait_until(measure.wait_ms_max)?;
         services.tags.select_for_measurement(measure)?;
     }
-    let preparations: Vec<_> = request.setpoints.into_iter().map(|setpoint| prepare(services, setpoint)).collect();
+    let preparations: Vec<_> = request
+        .setpoints
+        .into_iter()
+        .map(|setpoint| prepare(services, setpoint))
+        .collect();
     let mut executions = vec![];
     for prepared in try_join_all(preparations).await? {
         executions.push(execute(services, prepared, until));
@@ -56,7 +68,11 @@ pub async fn serve(services: &Services, request: v1::SetAndMeasureRequest) -> Re
         have_succeeded &= has_succeeded;
     }
     if have_succeeded && let Some(measure) = &request.measure {
-        match services.tags.measure_for_caller(&services.cluster, measure).await {
+        match services
+            .tags
+            .measure_for_caller(&services.cluster, measure)
+            .await
+        {
             Ok(measured) => response.measured = Some(measured),
             Err(error) => response.measure_error = Some(error.to_wire()),
         }
@@ -66,47 +82,105 @@ pub async fn serve(services: &Services, request: v1::SetAndMeasureRequest) -> Re
 
 fn check_setpoints(setpoints: &[v1::SetSetpointRequest]) -> Result<(), ApiError> {
     if !(1..=SETPOINTS_MAX).contains(&setpoints.len()) {
-        return Err(ApiError::new(ErrorCode::BadRequest, format!("setpoints: expected 1 to {SETPOINTS_MAX}, got {}", setpoints.len())));
+        return Err(ApiError::new(
+            ErrorCode::BadRequest,
+            format!(
+                "setpoints: expected 1 to {SETPOINTS_MAX}, got {}",
+                setpoints.len()
+            ),
+        ));
     }
     let (mut tags, mut ids) = (BTreeSet::new(), BTreeSet::new());
     for setpoint in setpoints {
         if !tags.insert(&setpoint.tag) || !ids.insert(request::id(&setpoint.id)?) {
-            let message = format!("setpoints: {:.200} repeats the tag or the id of another setpoint", setpoint.tag);
+            let message = format!(
+                "setpoints: {:.200} repeats the tag or the id of another setpoint",
+                setpoint.tag
+            );
             return Err(ApiError::new(ErrorCode::BadRequest, message));
         }
     }
     Ok(())
 }
 
-async fn prepare(services: &Services, setpoint: v1::SetSetpointRequest) -> Result<Prepared<'_>, ApiError> {
+async fn prepare(
+    services: &Services,
+    setpoint: v1::SetSetpointRequest,
+) -> Result<Prepared<'_>, ApiError> {
     let slot = services.cluster.admit()?;
     services.commands.check_unit(&setpoint).await?;
     let (setpoint, origin) = request::setpoint(setpoint, clock::now())?;
     let (id, tag) = (setpoint.id, setpoint.tag.clone());
-    let command = slot.authorize(Operation::Setpoint(setpoint).into_command(origin)).await?;
-    Ok(Prepared { id, tag, slot, command })
+    let command = slot
+        .authorize(Operation::Setpoint(setpoint).into_command(origin))
+        .await?;
+    Ok(Prepared {
+        id,
+        tag,
+        slot,
+        command,
+    })
 }
 
 /// Commits a setpoint and waits for its end. Returns the command, and whether it has succeeded.
-async fn execute(services: &Services, prepared: Prepared<'_>, until: Instant) -> Result<(v1::Command, bool), ApiError> {
-    let Prepared { id, tag, slot, command } = prepared;
+async fn execute(
+    services: &Services,
+    prepared: Prepared<'_>,
+    until: Instant,
+) -> Result<(v1::Command, bool), ApiError> {
+    let Prepared {
+        id,
+        tag,
+        slot,
+        command,
+    } = prepared;
     let record = match slot.propose(command).await?.reply {
         Ok(Reply::Command(record)) => record,
-        Ok(_) => return Err(ApiError::new(ErrorCode::Internal, "unexpected reply from the state machine to a command")),
+        Ok(_) => {
+            return Err(ApiError::new(
+                ErrorCode::Internal,
+                "unexpected reply from the state machine to a command",
+            ));
+        }
         Err(rejection) => {
             let error = Some(ApiError::from(rejection).to_wire());
             let state = v1::CommandState::Rejected.into();
-            return Ok((v1::Command { id: id.to_string(), tag: tag.to_string(), state, error, ..Default::default() }, false));
+            return Ok((
+                v1::Command {
+                    id: id.to_string(),
+                    tag: tag.to_string(),
+                    state,
+                    error,
+                    ..Default::default()
+                },
+                false,
+            ));
         }
     };
-    let record = services.commands.wait_for(record, WaitLevel::Written, until).await;
-    if record.state() == CommandState::Written && services.cluster.read(|machine| has_no_readback(machine, &tag)) {
+    let record = services
+        .commands
+        .wait_for(record, WaitLevel::Written, until)
+        .await;
+    if record.state() == CommandState::Written
+        && services
+            .cluster
+            .read(|machine| has_no_readback(machine, &tag))
+    {
         return Ok((services.commands.to_wire(&record), true));
     }
-    let record = services.commands.wait_for(record, WaitLevel::Verified, until).await;
-    Ok((services.commands.to_wire(&record), record.state() == CommandState::Verified))
+    let record = services
+        .commands
+        .wait_for(record, WaitLevel::Verified, until)
+        .await;
+    Ok((
+        services.commands.to_wire(&record),
+        record.state() == CommandState::Verified,
+    ))
 }
 
 fn has_no_readback(machine: &Machine, tag: &TagPath) -> bool {
-    machine.site().tag(tag).is_some_and(|(_, spec)| spec.verify.is_none() && !spec.access.is_readable())
+    machine
+        .site()
+        .tag(tag)
+        .is_some_and(|(_, spec)| spec.verify.is_none() && !spec.access.is_readable())
 }

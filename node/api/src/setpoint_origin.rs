@@ -1,4 +1,5 @@
-//! Describes who set a tag's setpoint, when and why. These texts are for clients, and are never stored.
+//! Describes who set a tag's setpoint, when and why. These texts are for clients, and are never
+//! stored.
 
 use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_machine::Machine;
@@ -8,50 +9,93 @@ use labkeeper_model::site::TagSpec;
 use labkeeper_model::{ErrorCode, TagPath, Timestamp, Value};
 use labkeeper_proto::v1;
 
-/// Returns when a setpoint was set. Below feature level 3 the time is known only while its command is stored.
+/// Returns when a setpoint was set. Below feature level 3 the time is known only while its command
+/// is stored.
 pub(crate) fn time(machine: &Machine, setpoint: &Setpoint) -> Option<Timestamp> {
     setpoint.time.or_else(|| {
-        let command = machine.command(&setpoint.command_id).filter(|command| command.revision == setpoint.revision)?;
+        let command = machine
+            .command(&setpoint.command_id)
+            .filter(|command| command.revision == setpoint.revision)?;
         command.steps.first().map(|(_, time)| *time)
     })
 }
 
-/// Returns a text such as `ann set it to 12.5 degC at 2026-03-01T12:00:00Z (cool down)`, or `None` if the tag has no setpoint.
+/// Returns a text such as `ann set it to 12.5 degC at 2026-03-01T12:00:00Z (cool down)`, or `None`
+/// if the tag has no setpoint.
 fn describe(machine: &Machine, tag: &TagPath) -> Option<String> {
     let (setpoint, (_, spec)) = (machine.setpoint(tag)?, machine.site().tag(tag)?);
-    let second = time(machine, setpoint).and_then(|time| jiff::Timestamp::from_second(time.as_millis().div_euclid(1_000)).ok());
-    let when = second.map(|second| format!(" at {second}")).unwrap_or_default();
-    let why = if setpoint.reason.is_empty() { String::new() } else { format!(" ({})", setpoint.reason) };
-    Some(format!("{} set it to {}{when}{why}", setpoint.actor, format_value(spec, &setpoint.value)))
+    let second = time(machine, setpoint)
+        .and_then(|time| jiff::Timestamp::from_second(time.as_millis().div_euclid(1_000)).ok());
+    let when = second
+        .map(|second| format!(" at {second}"))
+        .unwrap_or_default();
+    let why = if setpoint.reason.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", setpoint.reason)
+    };
+    Some(format!(
+        "{} set it to {}{when}{why}",
+        setpoint.actor,
+        format_value(spec, &setpoint.value)
+    ))
 }
 
 fn format_value(spec: &TagSpec, value: &Value) -> String {
-    let label = spec.labels.label(value).or_else(|| spec.display.label(value));
-    label.map_or_else(|| format!("{value} {}", spec.unit).trim_end().to_owned(), str::to_owned)
+    let label = spec
+        .labels
+        .label(value)
+        .or_else(|| spec.display.label(value));
+    label.map_or_else(
+        || format!("{value} {}", spec.unit).trim_end().to_owned(),
+        str::to_owned,
+    )
 }
 
 /// Returns the note of `labkeeper why` about a verified setpoint that the device has not kept.
 pub(crate) fn loss_explanation(readings: &Readings<'_>, tag: &TagPath) -> Option<Explanation> {
-    let (loss, (_, spec)) = (readings.setpoint_loss(tag)?, readings.machine.site().tag(tag)?);
+    let (loss, (_, spec)) = (
+        readings.setpoint_loss(tag)?,
+        readings.machine.site().tag(tag)?,
+    );
     let cause = loss.cause.as_deref().unwrap_or("the cause is not known");
-    let message = format!("the setpoint is lost, and the device has {}: {cause}", format_value(spec, &loss.actual));
-    Some(Explanation { impact: Impact::Informs, topic: "setpoint", code: None, message })
+    let message = format!(
+        "the setpoint is lost, and the device has {}: {cause}",
+        format_value(spec, &loss.actual)
+    );
+    Some(Explanation {
+        impact: Impact::Informs,
+        topic: "setpoint",
+        code: None,
+        message,
+    })
 }
 
 /// Returns the note of `labkeeper why` about a tag's setpoint.
 pub(crate) fn explanation(machine: &Machine, tag: &TagPath) -> Option<Explanation> {
-    Some(Explanation { impact: Impact::Informs, topic: "setpoint", code: None, message: describe(machine, tag)? })
+    Some(Explanation {
+        impact: Impact::Informs,
+        topic: "setpoint",
+        code: None,
+        message: describe(machine, tag)?,
+    })
 }
 
-/// Converts the error of a command. A revision conflict also names the other user and value, as long as that setpoint is the current one.
+/// Converts the error of a command. A revision conflict also names the other user and value, as
+/// long as that setpoint is the current one.
 pub(crate) fn command_error(machine: &Machine, command: &TagCommand) -> Option<v1::Error> {
     let stored = command.error.as_ref()?;
     let mut error = v1::Error::from(stored);
     let is_current = |setpoint: &Setpoint| {
-        stored.1.worded(labkeeper_model::message::Wording::Pinned).contains(&format!(" revision {},", setpoint.revision))
+        stored
+            .1
+            .worded(labkeeper_model::message::Wording::Pinned)
+            .contains(&format!(" revision {},", setpoint.revision))
     };
     if stored.0 == ErrorCode::RevisionConflict
-        && machine.setpoint(&command.tag).is_some_and(|setpoint| is_current(setpoint))
+        && machine
+            .setpoint(&command.tag)
+            .is_some_and(|setpoint| is_current(setpoint))
         && let Some(origin) = describe(machine, &command.tag)
     {
         error.message = format!("{}: {origin}", error.message);

@@ -1,4 +1,5 @@
-//! Decodes a request to plan or apply a site, but leaves its configuration encoded. The configuration is then decoded one device at a time.
+//! Decodes a request to plan or apply a site, but leaves its configuration encoded. The
+//! configuration is then decoded one device at a time.
 
 use prost::bytes::{Buf, BufMut};
 use prost::encoding::{self, DecodeContext, WireType};
@@ -7,7 +8,8 @@ use prost::{DecodeError, Message};
 /// The field number of `site` in `PlanSiteRequest` and `ApplySiteRequest`.
 const SITE_FIELD: u32 = 1;
 
-/// A request whose configuration may still be encoded. A whole `v1::Site` takes far more memory than its encoding (ADR 0073).
+/// A request whose configuration may still be encoded. A whole `v1::Site` takes far more memory
+/// than its encoding (ADR 0073).
 #[derive(Debug, Default)]
 pub struct SiteRequest<R> {
     pub(crate) request: R,
@@ -17,7 +19,10 @@ pub struct SiteRequest<R> {
 
 impl<R> SiteRequest<R> {
     pub const fn decoded(request: R) -> Self {
-        Self { request, encoded_site: None }
+        Self {
+            request,
+            encoded_site: None,
+        }
     }
 }
 
@@ -29,19 +34,31 @@ impl<R: Message> Message for SiteRequest<R> {
         self.request.encode_raw(buf);
     }
 
-    fn merge_field(&mut self, tag: u32, wire_type: WireType, buf: &mut impl Buf, ctx: DecodeContext) -> Result<(), DecodeError> {
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire_type: WireType,
+        buf: &mut impl Buf,
+        ctx: DecodeContext,
+    ) -> Result<(), DecodeError> {
         if tag != SITE_FIELD {
             return self.request.merge_field(tag, wire_type, buf, ctx);
         }
-        // Protobuf merges the occurrences of a message field, which is the same as concatenating them.
+        // Protobuf merges the occurrences of a message field, which is the same as concatenating
+        // them.
         let mut occurrence = prost::bytes::Bytes::new();
         encoding::bytes::merge(wire_type, &mut occurrence, buf, ctx)?;
-        self.encoded_site.get_or_insert_default().extend_from_slice(&occurrence);
+        self.encoded_site
+            .get_or_insert_default()
+            .extend_from_slice(&occurrence);
         Ok(())
     }
 
     fn encoded_len(&self) -> usize {
-        self.encoded_site.as_ref().map_or(0, |site| encoding::bytes::encoded_len(SITE_FIELD, site)) + self.request.encoded_len()
+        self.encoded_site
+            .as_ref()
+            .map_or(0, |site| encoding::bytes::encoded_len(SITE_FIELD, site))
+            + self.request.encoded_len()
     }
 
     fn clear(&mut self) {
@@ -57,13 +74,35 @@ mod tests {
 
     #[test]
     fn only_the_site_of_a_request_stays_encoded() {
-        for site in [None, Some(v1::Site::default()), Some(v1::Site { name: "lab".into(), ..Default::default() })] {
-            let sent = v1::ApplySiteRequest { site, expected_version: Some(0), actor: "ann".into(), ..Default::default() };
+        for site in [
+            None,
+            Some(v1::Site::default()),
+            Some(v1::Site {
+                name: "lab".into(),
+                ..Default::default()
+            }),
+        ] {
+            let sent = v1::ApplySiteRequest {
+                site,
+                expected_version: Some(0),
+                actor: "ann".into(),
+                ..Default::default()
+            };
             let bytes = sent.encode_to_vec();
-            let received = SiteRequest::<v1::ApplySiteRequest>::decode(bytes.as_slice()).expect("a request");
-            assert_eq!((received.encoded_len(), received.encode_to_vec()), (bytes.len(), bytes));
-            assert_eq!(received.encoded_site, sent.site.as_ref().map(Message::encode_to_vec));
-            assert_eq!(received.request, v1::ApplySiteRequest { site: None, ..sent });
+            let received =
+                SiteRequest::<v1::ApplySiteRequest>::decode(bytes.as_slice()).expect("a request");
+            assert_eq!(
+                (received.encoded_len(), received.encode_to_vec()),
+                (bytes.len(), bytes)
+            );
+            assert_eq!(
+                received.encoded_site,
+                sent.site.as_ref().map(Message::encode_to_vec)
+            );
+            assert_eq!(
+                received.request,
+                v1::ApplySiteRequest { site: None, ..sent }
+            );
         }
     }
 }

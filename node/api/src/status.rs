@@ -27,8 +27,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-/// How many entries a node may lag behind the leader's last reported index and still relay live data. Catching up on them takes a fraction
-/// of a second.
+/// How many entries a node may lag behind the leader's last reported index and still relay live
+/// data. Catching up on them takes a fraction of a second.
 const LAG_MAX: u64 = 1_000;
 
 /// The sources from which a node's status is built.
@@ -55,7 +55,8 @@ pub struct StatusSource {
     pub lease_handle: LeaseHandle,
     /// The node's supervision tree, once it runs.
     pub tree: Arc<OnceLock<System>>,
-    /// The last measurement of free space on the node's fullest disk. It is cached, so that a hung disk cannot block a response.
+    /// The last measurement of free space on the node's fullest disk. It is cached, so that a hung
+    /// disk cannot block a response.
     pub disk: Arc<Mutex<Option<v1::DiskSpace>>>,
     /// When the node last made an automatic backup.
     pub last_backup: Mutex<Option<Timestamp>>,
@@ -68,8 +69,9 @@ pub struct StatusSource {
 }
 
 impl StatusSource {
-    /// Returns the leader if it is known to be active: this node while a quorum confirms it, or another node that responds. Raft's own
-    /// value is not enough, because without a quorum there is no election and every node remembers the last leader.
+    /// Returns the leader if it is known to be active: this node while a quorum confirms it, or
+    /// another node that responds. Raft's own value is not enough, because without a quorum there
+    /// is no election and every node remembers the last leader.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         let raft = self.cluster.status();
@@ -77,7 +79,10 @@ impl StatusSource {
         let is_leading = match self.peers.state(leader) {
             _ if raft.node_id == Some(leader) => self.cluster.is_leader(),
             Some(state) => state.role != Role::Candidate.as_str(),
-            None => self.peers.is_reachable(leader, raft.node_id) && self.peers.forwarding(leader).is_none(),
+            None => {
+                self.peers.is_reachable(leader, raft.node_id)
+                    && self.peers.forwarding(leader).is_none()
+            }
         };
         is_leading.then_some(leader)
     }
@@ -86,19 +91,25 @@ impl StatusSource {
     #[must_use]
     pub fn is_caught_up(&self) -> bool {
         let applied = self.cluster.status().applied;
-        let is_within_lag_limit =
-            |leader| self.peers.state(leader).is_none_or(|state| state.applied_index <= applied.saturating_add(LAG_MAX));
+        let is_within_lag_limit = |leader| {
+            self.peers
+                .state(leader)
+                .is_none_or(|state| state.applied_index <= applied.saturating_add(LAG_MAX))
+        };
         self.readiness().is_ok() && self.leader().is_some_and(is_within_lag_limit)
     }
 
     /// Checks whether the node can accept commands.
     ///
     /// # Errors
-    /// Fails if the node belongs to no site, was removed, is replaying its own log, has stopped following the log, or knows no leader that
-    /// a quorum confirms.
+    /// Fails if the node belongs to no site, was removed, is replaying its own log, has stopped
+    /// following the log, or knows no leader that a quorum confirms.
     pub fn readiness(&self) -> Result<(), ApiError> {
         if self.cluster.identity().is_none() {
-            return Err(ApiError::new(ErrorCode::NotInitialised, "the node belongs to no cluster"));
+            return Err(ApiError::new(
+                ErrorCode::NotInitialised,
+                "the node belongs to no cluster",
+            ));
         }
         if self.cluster.is_removed() {
             return Err(ApiError::new(
@@ -108,32 +119,59 @@ impl StatusSource {
         }
         crate::commit::refuse_if_blocked(&self.cluster)?;
         if !self.cluster.is_recovered() {
-            return Err(ApiError::new(ErrorCode::NoLeader, "catching up with the entries that were committed before the node started"));
+            return Err(ApiError::new(
+                ErrorCode::NoLeader,
+                "catching up with the entries that were committed before the node started",
+            ));
         }
-        let no_leader = || ApiError::new(ErrorCode::NoLeader, "no leader is known; a majority of the nodes must run and reach each other");
+        let no_leader = || {
+            ApiError::new(
+                ErrorCode::NoLeader,
+                "no leader is known; a majority of the nodes must run and reach each other",
+            )
+        };
         self.leader().map(drop).ok_or_else(no_leader)
     }
 
-    /// Returns the status of the whole cluster. With `why`, also explains for each segment why each node can or cannot own it.
+    /// Returns the status of the whole cluster. With `why`, also explains for each segment why each
+    /// node can or cannot own it.
     #[must_use]
     pub fn cluster_status(&self, why: bool) -> v1::GetClusterStatusResponse {
-        let raft = RaftStatus { leader: self.leader(), ..self.cluster.status() };
+        let raft = RaftStatus {
+            leader: self.leader(),
+            ..self.cluster.status()
+        };
         // This takes the state lock itself, so it must not be called inside `read`.
         let removed = self.cluster.is_removed();
         let own_state = self.node_state();
         self.cluster.read(|machine| {
-            let mut states: BTreeMap<NodeId, v1::GetNodeStateResponse> =
-                machine.nodes().keys().filter_map(|id| Some((*id, self.peers.state(*id)?))).collect();
+            let mut states: BTreeMap<NodeId, v1::GetNodeStateResponse> = machine
+                .nodes()
+                .keys()
+                .filter_map(|id| Some((*id, self.peers.state(*id)?)))
+                .collect();
             if let Some(id) = raft.node_id {
                 states.insert(id, own_state.clone());
             }
-            let responding = raft.voters.iter().filter(|id| states.get(id).is_some_and(follows_log)).count();
+            let responding = raft
+                .voters
+                .iter()
+                .filter(|id| states.get(id).is_some_and(follows_log))
+                .count();
             v1::GetClusterStatusResponse {
                 voters: nodes::names(machine, &raft.voters),
-                allowed_voters: machine.allowed_voters().iter().map(ToString::to_string).collect(),
-                may_lose: u32::try_from(responding.saturating_sub(raft.voters.len() / 2 + 1)).unwrap_or(u32::MAX),
+                allowed_voters: machine
+                    .allowed_voters()
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect(),
+                may_lose: u32::try_from(responding.saturating_sub(raft.voters.len() / 2 + 1))
+                    .unwrap_or(u32::MAX),
                 removed,
-                leader: raft.leader.map(|id| machine.node_name(id)).unwrap_or_default(),
+                leader: raft
+                    .leader
+                    .map(|id| machine.node_name(id))
+                    .unwrap_or_default(),
                 term: raft.term,
                 nodes: nodes::statuses(machine, &raft, &states, &self.peers, why),
                 segments: segments::statuses(self, machine, &states, why),
@@ -160,14 +198,21 @@ impl StatusSource {
     pub fn node_state(&self) -> v1::GetNodeStateResponse {
         let raft = self.cluster.status();
         // A leader counts as a candidate until a quorum confirms it.
-        let role = if raft.role == Role::Leader && !self.cluster.is_leader() { Role::Candidate } else { raft.role };
+        let role = if raft.role == Role::Leader && !self.cluster.is_leader() {
+            Role::Candidate
+        } else {
+            raft.role
+        };
         let identity = self.cluster.identity();
         let mut devices_online: BTreeMap<String, u32> = BTreeMap::new();
         for (key, bus) in self.buses.lock().iter() {
-            let online = u32::try_from(bus.read_stats(bus_registry::devices_online)).unwrap_or(u32::MAX);
+            let online =
+                u32::try_from(bus.read_stats(bus_registry::devices_online)).unwrap_or(u32::MAX);
             *devices_online.entry(key.segment.clone()).or_default() += online;
         }
-        let members: Vec<NodeId> = self.cluster.read(|machine| machine.nodes().keys().copied().collect());
+        let members: Vec<NodeId> = self
+            .cluster
+            .read(|machine| machine.nodes().keys().copied().collect());
         v1::GetNodeStateResponse {
             node_id: identity.as_ref().map_or(0, |identity| identity.node_id.0),
             name: self.me.name.to_string(),
@@ -179,10 +224,17 @@ impl StatusSource {
             uptime_ms: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
             devices_online,
             // The site id is a UUID, so it is formatted like a command id.
-            site_id: identity.map(|identity| CommandId(identity.site_id).to_string()).unwrap_or_default(),
+            site_id: identity
+                .map(|identity| CommandId(identity.site_id).to_string())
+                .unwrap_or_default(),
             level: FeatureLevel::NEWEST.number(),
             instance: CommandId(self.me.instance).to_string(),
-            unreached: members.iter().copied().filter(|id| self.peers.is_unreached(*id)).map(|id| id.0).collect(),
+            unreached: members
+                .iter()
+                .copied()
+                .filter(|id| self.peers.is_unreached(*id))
+                .map(|id| id.0)
+                .collect(),
             members: members.iter().map(|id| id.0).collect(),
             history: history_sync::positions_to_wire(self.recorder.available_positions()),
             clock_unix_ns: Some(clock::host_time().0),
@@ -202,7 +254,8 @@ impl StatusSource {
     }
 }
 
-/// Checks whether a responding node counts towards a quorum. A node whose disk hangs responds, but acknowledges no entries.
+/// Checks whether a responding node counts towards a quorum. A node whose disk hangs responds, but
+/// acknowledges no entries.
 pub(crate) fn follows_log(state: &v1::GetNodeStateResponse) -> bool {
     !state.health.as_ref().is_some_and(|health| health.blocked)
 }

@@ -1,7 +1,8 @@
-//! Decides whether a readback is at rest, for the stop of a tag without `done`. The module does no I/O.
+//! Decides whether a readback is at rest, for the stop of a tag without `done`. The module does no
+//! I/O.
 //!
-//! A client waits for a stop in requests of half a second, which is less than many devices take to update a readback. The readings
-//! therefore outlast a request.
+//! A client waits for a stop in requests of half a second, which is less than many devices take to
+//! update a readback. The readings therefore outlast a request.
 
 use labkeeper_model::{Revision, TagPath, Value};
 use parking_lot::Mutex;
@@ -27,7 +28,13 @@ pub struct Stillness(Arc<Mutex<BTreeMap<Move, Readings>>>);
 
 impl Stillness {
     /// Records a reading. Returns the reason why the readback is not known to be at rest.
-    pub(crate) fn observe(&self, of: Move, value: &Value, tolerance: f64, now: Instant) -> Option<String> {
+    pub(crate) fn observe(
+        &self,
+        of: Move,
+        value: &Value,
+        tolerance: f64,
+        now: Instant,
+    ) -> Option<String> {
         let mut all = self.0.lock();
         all.retain(|_, readings| readings.back().is_some_and(|(at, _)| now - *at < KEPT_FOR));
         let readings = all.entry(of).or_default();
@@ -35,23 +42,32 @@ impl Stillness {
         while readings.len() > READINGS_MIN && now - readings[1].0 >= STILL_FOR {
             readings.pop_front();
         }
-        if let Some((_, earlier)) = readings.iter().find(|(_, earlier)| !value.within(earlier, tolerance)) {
+        if let Some((_, earlier)) = readings
+            .iter()
+            .find(|(_, earlier)| !value.within(earlier, tolerance))
+        {
             return Some(format!("is {value} after {earlier}"));
         }
         if readings.len() < READINGS_MIN || now - readings[0].0 < STILL_FOR {
             return Some("has not rested for long enough yet".into());
         }
-        let numbers: Vec<_> = readings.iter().filter_map(|(_, value)| value.as_f64()).collect();
+        let numbers: Vec<_> = readings
+            .iter()
+            .filter_map(|(_, value)| value.as_f64())
+            .collect();
         is_drifting(&numbers).then(|| "keeps changing in one direction".into())
     }
 }
 
-/// Detects a slow move, which stays within the tolerance. It changes in only one direction, or has left the range of its noise.
+/// Detects a slow move, which stays within the tolerance. It changes in only one direction, or has
+/// left the range of its noise.
 fn is_drifting(numbers: &[f64]) -> bool {
     let third = numbers.len() / 3;
     let (first, last) = (&numbers[..third], &numbers[numbers.len() - third..]);
-    let is_below = |low: &[f64], high: &[f64]| low.iter().all(|low| high.iter().all(|high| low < high));
-    numbers.is_sorted_by(|a, b| a <= b) != numbers.is_sorted_by(|a, b| a >= b) || is_below(first, last) != is_below(last, first)
+    let is_below =
+        |low: &[f64], high: &[f64]| low.iter().all(|low| high.iter().all(|high| low < high));
+    numbers.is_sorted_by(|a, b| a <= b) != numbers.is_sorted_by(|a, b| a >= b)
+        || is_below(first, last) != is_below(last, first)
 }
 
 #[cfg(test)]
@@ -60,9 +76,20 @@ mod tests {
 
     /// Returns the first of 100 readings, at 10 Hz and with a tolerance of 1, that shows rest.
     fn first_at_rest(position: impl Fn(u32) -> f64) -> Option<u32> {
-        let (stillness, began, tag) = (Stillness::default(), Instant::now(), "hall/stage/x".parse::<TagPath>().unwrap());
+        let (stillness, began, tag) = (
+            Stillness::default(),
+            Instant::now(),
+            "hall/stage/x".parse::<TagPath>().unwrap(),
+        );
         (0..100).find(|&step| {
-            stillness.observe((tag.clone(), None), &Value::F64(position(step)), 1.0, began + Duration::from_millis(100) * step).is_none()
+            stillness
+                .observe(
+                    (tag.clone(), None),
+                    &Value::F64(position(step)),
+                    1.0,
+                    began + Duration::from_millis(100) * step,
+                )
+                .is_none()
         })
     }
 
@@ -81,6 +108,9 @@ mod tests {
     fn rare_updates_and_noise_do_not_hide_a_move() {
         assert_eq!(first_at_rest(|step| f64::from(step / 10) * 5.0), None);
         assert_eq!(first_at_rest(|step| f64::from(step / 15) * -0.01), None);
-        assert_eq!(first_at_rest(|step| f64::from(step).mul_add(0.03, noise(step))), None);
+        assert_eq!(
+            first_at_rest(|step| f64::from(step).mul_add(0.03, noise(step))),
+            None
+        );
     }
 }

@@ -49,17 +49,41 @@ pub struct Tags {
 /// Fails if there are too many, or if one is not a valid glob over `segment/device/tag`.
 pub fn selectors(texts: &[String]) -> Result<Vec<Selector>, ApiError> {
     if texts.len() > SELECTORS_MAX {
-        return Err(ApiError::new(ErrorCode::BadSelector, format!("too many selectors: {} (limit {SELECTORS_MAX})", texts.len())));
+        return Err(ApiError::new(
+            ErrorCode::BadSelector,
+            format!(
+                "too many selectors: {} (limit {SELECTORS_MAX})",
+                texts.len()
+            ),
+        ));
     }
-    let parse = |text: &String| Selector::parse(text).map_err(|error| ApiError::new(ErrorCode::BadSelector, format!("{text:?}: {error}")));
+    let parse = |text: &String| {
+        Selector::parse(text)
+            .map_err(|error| ApiError::new(ErrorCode::BadSelector, format!("{text:?}: {error}")))
+    };
     texts.iter().map(parse).collect()
 }
 
-/// Checks that the first `count` globs without wildcards name tags among `tags`, which are sorted by name.
-pub(crate) fn check_named_tags_exist(texts: &[String], count: usize, tags: &[v1::TagReading]) -> Result<(), ApiError> {
-    for text in texts.iter().filter(|text| !text.contains(['*', '?']) && TagPath::parse(text).is_ok()).take(count) {
-        if tags.binary_search_by(|reading| reading.tag.cmp(text)).is_err() {
-            return Err(ApiError::new(ErrorCode::UnknownTag, format!("{text} is not a tag of this site")));
+/// Checks that the first `count` globs without wildcards name tags among `tags`, which are sorted
+/// by name.
+pub(crate) fn check_named_tags_exist(
+    texts: &[String],
+    count: usize,
+    tags: &[v1::TagReading],
+) -> Result<(), ApiError> {
+    for text in texts
+        .iter()
+        .filter(|text| !text.contains(['*', '?']) && TagPath::parse(text).is_ok())
+        .take(count)
+    {
+        if tags
+            .binary_search_by(|reading| reading.tag.cmp(text))
+            .is_err()
+        {
+            return Err(ApiError::new(
+                ErrorCode::UnknownTag,
+                format!("{text} is not a tag of this site"),
+            ));
         }
     }
     Ok(())
@@ -73,47 +97,82 @@ pub fn rate_interval(rate_hz_max: u32) -> Result<Duration, ApiError> {
     match rate_hz_max {
         0 => Ok(Duration::from_secs(1) / RATE_HZ_DEFAULT),
         hz if hz <= RATE_HZ_MAX => Ok(Duration::from_secs(1) / hz),
-        hz => Err(ApiError::new(ErrorCode::BadRequest, format!("rate_hz_max: {hz} is more than {RATE_HZ_MAX}"))),
+        hz => Err(ApiError::new(
+            ErrorCode::BadRequest,
+            format!("rate_hz_max: {hz} is more than {RATE_HZ_MAX}"),
+        )),
     }
 }
 
 impl Tags {
-    /// Returns the latest values of the selected tags, sorted by name. No good value is older than a verified setpoint; see `measure.rs`.
+    /// Returns the latest values of the selected tags, sorted by name. No good value is older than
+    /// a verified setpoint; see `measure.rs`.
     ///
     /// # Errors
-    /// Fails if a glob is malformed, a glob without wildcards names no tag, or a linearizable read finds no leader.
+    /// Fails if a glob is malformed, a glob without wildcards names no tag, or a linearizable read
+    /// finds no leader.
     pub async fn get(&self, request: v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
         let mut response = self.get_local(&request).await?;
         self.refresh_from_owners(&mut response.tags).await;
         Ok(response)
     }
 
-    /// Like [`Self::get`], but returns this node's own samples. It calls no owner and causes no device read.
-    pub async fn get_local(&self, request: &v1::GetTagsRequest) -> Result<v1::GetTagsResponse, ApiError> {
+    /// Like [`Self::get`], but returns this node's own samples. It calls no owner and causes no
+    /// device read.
+    pub async fn get_local(
+        &self,
+        request: &v1::GetTagsRequest,
+    ) -> Result<v1::GetTagsResponse, ApiError> {
         let globs = selectors(&request.selectors)?;
         if request.linearizable {
-            self.cluster.read_barrier(ReadKind::ReadIndex, Instant::now() + BARRIER_TIMEOUT).await.map_err(wire::propose_error)?;
+            self.cluster
+                .read_barrier(ReadKind::ReadIndex, Instant::now() + BARRIER_TIMEOUT)
+                .await
+                .map_err(wire::propose_error)?;
         }
         let tags = self.readings(&globs);
         check_named_tags_exist(&request.selectors, 1, &tags)?;
-        let (tags, next_page_token) = pagination::paginate(tags, |reading| &reading.tag, request.page_size, &request.page_token);
-        Ok(v1::GetTagsResponse { tags, next_page_token })
+        let (tags, next_page_token) = pagination::paginate(
+            tags,
+            |reading| &reading.tag,
+            request.page_size,
+            &request.page_token,
+        );
+        Ok(v1::GetTagsResponse {
+            tags,
+            next_page_token,
+        })
     }
 
     /// Returns the selected tags with their samples and metadata, sorted by name.
     #[must_use]
     pub fn readings(&self, globs: &[Selector]) -> Vec<v1::TagReading> {
         self.with_readings(|machine, readings| {
-            machine.site().select(globs).into_iter().map(|(path, (device, tag))| wire::reading(readings, &path, device, tag)).collect()
+            machine
+                .site()
+                .select(globs)
+                .into_iter()
+                .map(|(path, (device, tag))| wire::reading(readings, &path, device, tag))
+                .collect()
         })
     }
 
-    /// Runs `body` with the replicated state and a view of the latest samples that derives their quality from that state.
+    /// Runs `body` with the replicated state and a view of the latest samples that derives their
+    /// quality from that state.
     pub fn with_readings<T>(&self, body: impl FnOnce(&Machine, &Readings<'_>) -> T) -> T {
         let own_id = self.cluster.identity().map(|identity| identity.node_id);
         let is_reachable = |id: NodeId| self.peers.is_reachable(id, own_id);
-        self.cluster
-            .read(|machine| body(machine, &Readings { machine, latest: &self.latest, is_reachable: &is_reachable, now: clock::now() }))
+        self.cluster.read(|machine| {
+            body(
+                machine,
+                &Readings {
+                    machine,
+                    latest: &self.latest,
+                    is_reachable: &is_reachable,
+                    now: clock::now(),
+                },
+            )
+        })
     }
 
     /// Starts watching the selected tags. The watcher first gets all of them, and then the changes.

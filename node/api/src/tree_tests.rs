@@ -12,8 +12,16 @@ fn status(started: Instant) -> ChildStatus {
         restarts: 3,
         restarts_in_window: 2,
         intensity: 5,
-        last_exit: Some(Arc::new(Exit { at: at(8_000), generation: 4, reason: Reason::Hung(Duration::from_secs(5)) })),
-        mailbox: Some(MailboxStats { depth: 3, capacity: 64, dropped: 1 }),
+        last_exit: Some(Arc::new(Exit {
+            at: at(8_000),
+            generation: 4,
+            reason: Reason::Hung(Duration::from_secs(5)),
+        })),
+        mailbox: Some(MailboxStats {
+            depth: 3,
+            capacity: 64,
+            dropped: 1,
+        }),
         busy_since: Some(at(8_950)),
         progress_at: None,
     }
@@ -22,7 +30,10 @@ fn status(started: Instant) -> ChildStatus {
 #[test]
 fn task_times_are_milliseconds_since_node_start() {
     let started = Instant::now();
-    let clock = UptimeClock { started, now: started + Duration::from_millis(9_000) };
+    let clock = UptimeClock {
+        started,
+        now: started + Duration::from_millis(9_000),
+    };
     let converted = clock.child(&status(started));
     let expected = v1::TreeChild {
         path: "node/segments/cryo".into(),
@@ -42,14 +53,27 @@ fn task_times_are_milliseconds_since_node_start() {
             location: String::new(),
             abnormal: true,
         }),
-        mailbox: Some(v1::Mailbox { depth: 3, capacity: 64, dropped: 1 }),
+        mailbox: Some(v1::Mailbox {
+            depth: 3,
+            capacity: 64,
+            dropped: 1,
+        }),
         busy_since_ms: None,
     };
-    assert_eq!(converted, expected, "a step of 50 ms does not count as busy");
-    let later = UptimeClock { started, now: started + Duration::from_millis(9_100) };
+    assert_eq!(
+        converted, expected,
+        "a step of 50 ms does not count as busy"
+    );
+    let later = UptimeClock {
+        started,
+        now: started + Duration::from_millis(9_100),
+    };
     assert_eq!(later.child(&status(started)).busy_since_ms, Some(8_950));
     assert_eq!(
-        later.child(&ChildStatus { busy_since: None, ..status(started) }),
+        later.child(&ChildStatus {
+            busy_since: None,
+            ..status(started)
+        }),
         expected,
         "an unchanged task converts to the same message"
     );
@@ -58,10 +82,23 @@ fn task_times_are_milliseconds_since_node_start() {
 #[test]
 fn quarantine_includes_its_reason() {
     let started = Instant::now();
-    let quarantined = ChildStatus { state: State::Quarantined { reason: "failed 6 times".into() }, ..status(started) };
-    let converted = UptimeClock { started, now: started }.child(&quarantined);
+    let quarantined = ChildStatus {
+        state: State::Quarantined {
+            reason: "failed 6 times".into(),
+        },
+        ..status(started)
+    };
+    let converted = UptimeClock {
+        started,
+        now: started,
+    }
+    .child(&quarantined);
     assert_eq!(
-        (converted.state(), converted.quarantine.as_str(), converted.retry_at_ms),
+        (
+            converted.state(),
+            converted.quarantine.as_str(),
+            converted.retry_at_ms
+        ),
         (v1::ChildState::Quarantined, "failed 6 times", None)
     );
     assert_eq!(describe_actor("ann", "leaks"), "by ann: leaks");
@@ -70,7 +107,12 @@ fn quarantine_includes_its_reason() {
 
 #[test]
 fn task_path_may_omit_the_root() {
-    let spec = SupervisorSpec { strategy: Strategy::OneForOne, intensity: 1, period: Duration::from_secs(1), children: vec![] };
+    let spec = SupervisorSpec {
+        strategy: Strategy::OneForOne,
+        intensity: 1,
+        period: Duration::from_secs(1),
+        children: vec![],
+    };
     let (system, _root) = System::new("node", spec).expect("a tree");
     assert_eq!(full_path(&system, "segments/cryo"), "node/segments/cryo");
     assert_eq!(full_path(&system, "node"), "node");
@@ -78,7 +120,16 @@ fn task_path_may_omit_the_root() {
 
 #[test]
 fn command_errors_map_to_api_error_codes() {
-    assert_eq!(command_error(CommandError::NoSuchChild("node/x".into())).code, ErrorCode::UnknownTask);
-    assert_eq!(command_error(CommandError::NotQuarantined("node/x".into())).code, ErrorCode::AlreadyDecided);
-    assert_eq!(command_error(CommandError::Stuck("node/x".into())).code, ErrorCode::Internal);
+    assert_eq!(
+        command_error(CommandError::NoSuchChild("node/x".into())).code,
+        ErrorCode::UnknownTask
+    );
+    assert_eq!(
+        command_error(CommandError::NotQuarantined("node/x".into())).code,
+        ErrorCode::AlreadyDecided
+    );
+    assert_eq!(
+        command_error(CommandError::Stuck("node/x".into())).code,
+        ErrorCode::Internal
+    );
 }

@@ -1,7 +1,9 @@
-//! Finds the interlocks that a change of the site configuration will trip, so that `site plan` can warn about them. Does no I/O.
+//! Finds the interlocks that a change of the site configuration will trip, so that `site plan` can
+//! warn about them. Does no I/O.
 //!
-//! There are two causes: the change discards the value of a pushed input, or a new requirement does not hold for the current readings. The
-//! result depends on readings, so it is not part of the state machine.
+//! There are two causes: the change discards the value of a pushed input, or a new requirement does
+//! not hold for the current readings. The result depends on readings, so it is not part of the
+//! state machine.
 
 use crate::interruptions::SiteEdit;
 use labkeeper_expression::{Expression, Input, Inputs};
@@ -22,9 +24,13 @@ impl SiteChange<'_> {
     pub(crate) fn trip_warnings(&self, edit: &SiteEdit<'_>) -> Vec<Problem> {
         let mut warnings = vec![];
         for (name, interlock) in &self.new.interlocks {
-            let Ok(requirement) = Expression::condition(&interlock.require, self.new) else { continue };
+            let Ok(requirement) = Expression::condition(&interlock.require, self.new) else {
+                continue;
+            };
             let inputs = requirement.tags();
-            let (message, remedy) = if let Some(tag) = inputs.iter().find(|tag| self.loses_value(tag, edit)) {
+            let (message, remedy) = if let Some(tag) =
+                inputs.iter().find(|tag| self.loses_value(tag, edit))
+            {
                 (
                     format!(
                         "will trip unless the device sends {tag} within {:?}, because that value is unknown after this change",
@@ -37,30 +43,45 @@ impl SiteChange<'_> {
                 && requirement.eval(self).as_bool() != Some(true)
             {
                 (
-                    "will trip, because its new requirement does not hold for the current readings".to_owned(),
+                    "will trip, because its new requirement does not hold for the current readings"
+                        .to_owned(),
                     "check the requirement and its inputs",
                 )
             } else {
                 continue;
             };
             let path = vec!["interlocks".to_owned(), name.to_string()];
-            warnings.push(Problem { severity: Severity::Warning, path, message: message.into(), remedy: remedy.into() });
+            warnings.push(Problem {
+                severity: Severity::Warning,
+                path,
+                message: message.into(),
+                remedy: remedy.into(),
+            });
         }
         warnings
     }
 
     fn is_new_requirement(&self, name: &Name, requirement: &Expression) -> bool {
-        let old = self.old.interlocks.get(name).and_then(|old| Expression::condition(&old.require, self.old).ok());
+        let old = self
+            .old
+            .interlocks
+            .get(name)
+            .and_then(|old| Expression::condition(&old.require, self.old).ok());
         old.as_ref() != Some(requirement)
     }
 
     pub(crate) fn keeps_reading(&self, path: &TagPath) -> bool {
-        self.old.tag(path).zip(self.new.tag(path)).is_some_and(|(old, new)| has_same_reading(old, new))
+        self.old
+            .tag(path)
+            .zip(self.new.tag(path))
+            .is_some_and(|(old, new)| has_same_reading(old, new))
     }
 
     /// Returns whether the tag has no value after the change until its device pushes one.
     fn loses_value(&self, path: &TagPath, edit: &SiteEdit<'_>) -> bool {
-        let Some((device, tag)) = self.new.tag(path) else { return false };
+        let Some((device, tag)) = self.new.tag(path) else {
+            return false;
+        };
         if !labkeeper_field::descriptor(device).waits_for_push(device, tag) {
             return false;
         }
@@ -71,7 +92,12 @@ impl SiteChange<'_> {
 impl Inputs for SiteChange<'_> {
     fn input(&self, tag: &TagPath) -> Option<Input> {
         let (sample, age) = (self.sample)(tag)?;
-        Some(Input { value: sample.value, unit: self.new.tag(tag)?.1.unit.clone(), quality: sample.quality, age })
+        Some(Input {
+            value: sample.value,
+            unit: self.new.tag(tag)?.1.unit.clone(),
+            quality: sample.quality,
+            age,
+        })
     }
 }
 
@@ -106,8 +132,16 @@ tags = ["a/heater/power"]
         let parse = |text: &str| SiteFile::parse(text, "site.toml").expect("a site").site;
         let (old, new) = (parse(SITE), parse(&SITE.replace(from, to)));
         assert_ne!(old, new);
-        let closed = Sample { time: Timestamp(0), value: Some(Value::Bool(true)), quality: Quality::Good };
-        let change = SiteChange { old: &old, new: &new, sample: &|_| Some((closed.clone(), Duration::ZERO)) };
+        let closed = Sample {
+            time: Timestamp(0),
+            value: Some(Value::Bool(true)),
+            quality: Quality::Good,
+        };
+        let change = SiteChange {
+            old: &old,
+            new: &new,
+            sample: &|_| Some((closed.clone(), Duration::ZERO)),
+        };
         change
             .trip_warnings(&SiteEdit::new(&old, &new, &Default::default()))
             .iter()
@@ -118,17 +152,40 @@ tags = ["a/heater/power"]
 
     #[test]
     fn plan_names_an_interlock_whose_pushed_input_loses_its_value() {
-        for (from, to) in [(":1883", ":1884"), ("topic = \"door\"", "topic = \"gate\""), ("tags.closed", "tls = true\ntags.closed")] {
+        for (from, to) in [
+            (":1883", ":1884"),
+            ("topic = \"door\"", "topic = \"gate\""),
+            ("tags.closed", "tls = true\ntags.closed"),
+        ] {
             let text = warnings(from, to);
-            assert!(text.starts_with("interlocks.door: will trip unless the device sends a/door/closed within 5s"), "{to}: {text}");
+            assert!(
+                text.starts_with(
+                    "interlocks.door: will trip unless the device sends a/door/closed within 5s"
+                ),
+                "{to}: {text}"
+            );
         }
-        assert_eq!(warnings(":502", ":503"), "", "the broker connection is kept");
-        assert_eq!(warnings(":1883\"", ":1884\"\nrequest = { topic = \"get\" }"), "", "the device is asked for its state");
+        assert_eq!(
+            warnings(":502", ":503"),
+            "",
+            "the broker connection is kept"
+        );
+        assert_eq!(
+            warnings(":1883\"", ":1884\"\nrequest = { topic = \"get\" }"),
+            "",
+            "the device is asked for its state"
+        );
     }
 
     #[test]
     fn plan_names_an_interlock_whose_new_requirement_does_not_hold() {
-        assert!(warnings("a/door/closed", "not a/door/closed").starts_with("interlocks.door: will trip, because its new requirement"));
-        assert_eq!(warnings("a/door/closed", "a/door/closed and good(a/door/closed)"), "");
+        assert!(
+            warnings("a/door/closed", "not a/door/closed")
+                .starts_with("interlocks.door: will trip, because its new requirement")
+        );
+        assert_eq!(
+            warnings("a/door/closed", "a/door/closed and good(a/door/closed)"),
+            ""
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Converts the replicated state to protobuf messages. Conversions that need no state are in `labkeeper_proto::convert`.
+//! Converts the replicated state to protobuf messages. Conversions that need no state are in
+//! `labkeeper_proto::convert`.
 
 use crate::error::ApiError;
 use crate::setpoint_origin;
@@ -6,7 +7,9 @@ use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_field::telemetry::setpoint_loss::VerifiedSetpoint;
 use labkeeper_keys::KeyError;
 use labkeeper_machine::Machine;
-use labkeeper_machine::state::{CommandKind, Drift, Hold, HoldReason, ReconcileOutcome, Setpoint, TagCommand, TakeoverCause};
+use labkeeper_machine::state::{
+    CommandKind, Drift, Hold, HoldReason, ReconcileOutcome, Setpoint, TagCommand, TakeoverCause,
+};
 use labkeeper_model::site::{Access, DeviceSpec, TagDisplay, TagSpec};
 use labkeeper_model::{CommandState, ErrorCode, Sample, TagPath, Timestamp, WaitLevel};
 use labkeeper_proto::v1;
@@ -20,32 +23,76 @@ pub fn access(access: Access) -> v1::Access {
 
 /// Converts a tag with its latest sample and its metadata.
 #[must_use]
-pub fn reading(readings: &Readings<'_>, path: &TagPath, device: &DeviceSpec, tag: &TagSpec) -> v1::TagReading {
-    let sample = tag.access.is_readable().then(|| readings.sample(path, device));
-    let why = sample.as_ref().map(|sample| readings.quality_message(path, sample.quality)).unwrap_or_default();
+pub fn reading(
+    readings: &Readings<'_>,
+    path: &TagPath,
+    device: &DeviceSpec,
+    tag: &TagSpec,
+) -> v1::TagReading {
+    let sample = tag
+        .access
+        .is_readable()
+        .then(|| readings.sample(path, device));
+    let why = sample
+        .as_ref()
+        .map(|sample| readings.quality_message(path, sample.quality))
+        .unwrap_or_default();
     let mut reading = reading_without_sample(readings.machine, path, device, tag);
     if let Some(setpoint) = &mut reading.setpoint {
         setpoint.lost = setpoint_loss(readings, path, setpoint.revision, sample.as_ref());
     }
-    v1::TagReading { sample: sample.as_ref().map(Into::into), why, ..reading }
+    v1::TagReading {
+        sample: sample.as_ref().map(Into::into),
+        why,
+        ..reading
+    }
 }
 
-/// Returns how the device differs from the setpoint with this revision. `shown` is the sample of the tag that the client gets with it.
-pub(crate) fn setpoint_loss(readings: &Readings<'_>, path: &TagPath, revision: u64, shown: Option<&Sample>) -> Option<v1::SetpointLoss> {
-    let verified = VerifiedSetpoint::of(readings.machine, path).filter(|verified| verified.setpoint.revision.0 == revision)?;
-    let loss = verified.loss(|tag| if tag == path { shown.cloned() } else { Some(readings.latest.get(tag)?.sample) })?;
-    Some(v1::SetpointLoss { actual: Some((&loss.actual).into()), cause: loss.cause.unwrap_or_default() })
+/// Returns how the device differs from the setpoint with this revision. `shown` is the sample of
+/// the tag that the client gets with it.
+pub(crate) fn setpoint_loss(
+    readings: &Readings<'_>,
+    path: &TagPath,
+    revision: u64,
+    shown: Option<&Sample>,
+) -> Option<v1::SetpointLoss> {
+    let verified = VerifiedSetpoint::of(readings.machine, path)
+        .filter(|verified| verified.setpoint.revision.0 == revision)?;
+    let loss = verified.loss(|tag| {
+        if tag == path {
+            shown.cloned()
+        } else {
+            Some(readings.latest.get(tag)?.sample)
+        }
+    })?;
+    Some(v1::SetpointLoss {
+        actual: Some((&loss.actual).into()),
+        cause: loss.cause.unwrap_or_default(),
+    })
 }
 
-/// Like [`reading`], but without the sample. The result changes only when the replicated state does.
+/// Like [`reading`], but without the sample. The result changes only when the replicated state
+/// does.
 #[must_use]
-pub fn reading_without_sample(machine: &Machine, path: &TagPath, device: &DeviceSpec, tag: &TagSpec) -> v1::TagReading {
+pub fn reading_without_sample(
+    machine: &Machine,
+    path: &TagPath,
+    device: &DeviceSpec,
+    tag: &TagSpec,
+) -> v1::TagReading {
     v1::TagReading {
         tag: path.to_string(),
         unit: tag.unit.clone(),
-        labels: tag.display.bool_labels.clone().map_or_else(|| tag.labels.0.clone(), |labels| (0..).zip(labels).collect()),
+        labels: tag.display.bool_labels.clone().map_or_else(
+            || tag.labels.0.clone(),
+            |labels| (0..).zip(labels).collect(),
+        ),
         display: (*tag.display != TagDisplay::default()).then(|| (&*tag.display).into()),
-        parameters: tag.action.as_ref().map(|action| action.parameters.clone()).unwrap_or_default(),
+        parameters: tag
+            .action
+            .as_ref()
+            .map(|action| action.parameters.clone())
+            .unwrap_or_default(),
         is_array: tag.array.is_some(),
         x: tag
             .array
@@ -56,17 +103,30 @@ pub fn reading_without_sample(machine: &Machine, path: &TagPath, device: &Device
         on_request: tag.on_request,
         sample: None,
         why: String::new(),
-        owner: machine.ownership(path.segment()).owner.map(|id| machine.node_name(id)).unwrap_or_default(),
+        owner: machine
+            .ownership(path.segment())
+            .owner
+            .map(|id| machine.node_name(id))
+            .unwrap_or_default(),
         access: access(tag.access).into(),
-        limits: tag.limits.map(|l| v1::Limits { min: l.min, max: l.max }),
+        limits: tag.limits.map(|l| v1::Limits {
+            min: l.min,
+            max: l.max,
+        }),
         setpoint: machine.setpoint(path).map(|set| setpoint(machine, set)),
         description: tag.description.clone(),
         r#type: tag.value_type.to_string(),
         poll_ms: u64::try_from(device.poll_interval(tag).as_millis()).unwrap_or(u64::MAX),
         drift: machine.drift(path).map(drift),
         hold: machine.hold(path).map(hold),
-        rung: if labkeeper_field::capabilities(device).is_controlled { device.fencing.level().to_string() } else { String::new() },
-        ramp: machine.ramp(path).map(|ramp| super::ramp::to_wire(machine, path, ramp)),
+        rung: if labkeeper_field::capabilities(device).is_controlled {
+            device.fencing.level().to_string()
+        } else {
+            String::new()
+        },
+        ramp: machine
+            .ramp(path)
+            .map(|ramp| super::ramp::to_wire(machine, path, ramp)),
     }
 }
 
@@ -84,7 +144,8 @@ pub fn setpoint(machine: &Machine, setpoint: &Setpoint) -> v1::Setpoint {
     }
 }
 
-/// Converts a difference between a device's value and its setpoint that was found during a takeover.
+/// Converts a difference between a device's value and its setpoint that was found during a
+/// takeover.
 #[must_use]
 pub fn drift(drift: &Drift) -> v1::TagDrift {
     let outcome = match drift.outcome {
@@ -142,12 +203,21 @@ pub fn cause(cause: TakeoverCause) -> v1::GrantCause {
 #[must_use]
 pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
     let state: CommandState = record.state();
-    let action_timeout = machine.site().tag(&record.tag).and_then(|(_, tag)| tag.action.as_ref()?.timeout).unwrap_or_default();
+    let action_timeout = machine
+        .site()
+        .tag(&record.tag)
+        .and_then(|(_, tag)| tag.action.as_ref()?.timeout)
+        .unwrap_or_default();
     v1::Command {
         id: record.id.to_string(),
         tag: record.tag.to_string(),
         value: Some(record.accepted.as_ref().unwrap_or(&record.requested).into()),
-        label: record.accepted.as_ref().and_then(|value| machine.site().label(&record.tag, value)).unwrap_or_default().to_owned(),
+        label: record
+            .accepted
+            .as_ref()
+            .and_then(|value| machine.site().label(&record.tag, value))
+            .unwrap_or_default()
+            .to_owned(),
         revision: record.revision.0,
         state: v1::CommandState::from(state).into(),
         error: setpoint_origin::command_error(machine, record),
@@ -156,7 +226,10 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
         reason: record.reason.clone(),
         deadline_unix_ms: record.deadline.as_millis(),
         steps: record.steps.iter().map(Into::into).collect(),
-        owner: record.owner.map(|id| machine.node_name(id)).unwrap_or_default(),
+        owner: record
+            .owner
+            .map(|id| machine.node_name(id))
+            .unwrap_or_default(),
         kind: match record.kind {
             CommandKind::Setpoint => v1::CommandKind::Setpoint,
             CommandKind::Action => v1::CommandKind::Action,
@@ -168,7 +241,9 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
         action_timeout_ms: u64::try_from(action_timeout.as_millis()).unwrap_or(u64::MAX),
         stop_requested_by: record.call.stop_requested_by.clone().unwrap_or_default(),
         ramp_per_s: record.ramp_per_s,
-        ramp: machine.ramp_of(record).map(|ramp| super::ramp::to_wire(machine, &record.tag, ramp)),
+        ramp: machine
+            .ramp_of(record)
+            .map(|ramp| super::ramp::to_wire(machine, &record.tag, ramp)),
     }
 }
 
@@ -177,7 +252,8 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
 /// # Errors
 /// Fails if the number is not a value of the enum.
 pub fn wait_level(number: i32) -> Result<WaitLevel, ApiError> {
-    labkeeper_proto::convert::wait_level("wait", number).map_err(|error| ApiError::new(ErrorCode::BadRequest, error.to_string()))
+    labkeeper_proto::convert::wait_level("wait", number)
+        .map_err(|error| ApiError::new(ErrorCode::BadRequest, error.to_string()))
 }
 
 /// Converts the error of a proposal that failed or whose outcome is unknown.

@@ -1,7 +1,8 @@
 //! Adds command headings and examples to `--help`.
 //!
-//! clap has no headings for subcommands. The top-level help therefore uses a template, which lists the commands in the order of
-//! [`HEADINGS`] with the descriptions from clap's definition. The commands stay visible to completions and manual pages.
+//! clap has no headings for subcommands. The top-level help therefore uses a template, which lists
+//! the commands in the order of [`HEADINGS`] with the descriptions from clap's definition. The
+//! commands stay visible to completions and manual pages.
 
 use clap::Command;
 
@@ -9,14 +10,48 @@ use clap::Command;
 pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Getting started", &["dev", "demo", "sim", "setup"]),
     ("Values and history", &["get", "watch", "history", "export"]),
-    ("Setpoints and actions", &["set", "run", "stop", "ramp", "preset", "cancel", "select", "countersign", "commands", "control", "why"]),
-    ("Alarms and interlocks", &["alarms", "interlocks", "outage", "notify"]),
+    (
+        "Setpoints and actions",
+        &[
+            "set",
+            "run",
+            "stop",
+            "ramp",
+            "preset",
+            "cancel",
+            "select",
+            "countersign",
+            "commands",
+            "control",
+            "why",
+        ],
+    ),
+    (
+        "Alarms and interlocks",
+        &["alarms", "interlocks", "outage", "notify"],
+    ),
     ("Runs", &["runs"]),
     ("Logbook", &["note", "logbook"]),
-    ("Site configuration and devices", &["site", "screen", "profile", "device", "driver"]),
-    ("Cluster and nodes", &["cluster", "node", "gate", "restart", "rejoin", "backup", "restore"]),
-    ("Diagnostics", &["status", "health", "doctor", "tree", "support"]),
-    ("Authentication and audit", &["login", "logout", "whoami", "user", "token", "secret", "oidc", "access", "audit"]),
+    (
+        "Site configuration and devices",
+        &["site", "screen", "profile", "device", "driver"],
+    ),
+    (
+        "Cluster and nodes",
+        &[
+            "cluster", "node", "gate", "restart", "rejoin", "backup", "restore",
+        ],
+    ),
+    (
+        "Diagnostics",
+        &["status", "health", "doctor", "tree", "support"],
+    ),
+    (
+        "Authentication and audit",
+        &[
+            "login", "logout", "whoami", "user", "token", "secret", "oidc", "access", "audit",
+        ],
+    ),
     ("Shell integration", &["completions", "man"]),
 ];
 
@@ -28,31 +63,73 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     (
         "labkeeper",
         &[
-            ("Run an instrument's Python driver, with a live plot", "labkeeper dev oven.py --link tcp://10.1.0.40:4001"),
-            ("Start a simulated lab and a cluster on this host", "labkeeper demo"),
+            (
+                "Run an instrument's Python driver, with a live plot",
+                "labkeeper dev oven.py --link tcp://10.1.0.40:4001",
+            ),
+            (
+                "Start a simulated lab and a cluster on this host",
+                "labkeeper demo",
+            ),
             ("Show the values of a segment", "labkeeper get 'cryo/**'"),
-            ("Write a setpoint", "labkeeper set cryo/chiller-1/temperature_setpoint 12.5"),
-            ("Show the status of another host's cluster", "labkeeper cluster status --endpoint lab-a:7600"),
+            (
+                "Write a setpoint",
+                "labkeeper set cryo/chiller-1/temperature_setpoint 12.5",
+            ),
+            (
+                "Show the status of another host's cluster",
+                "labkeeper cluster status --endpoint lab-a:7600",
+            ),
         ],
     ),
     (
         "labkeeper get",
         &[
-            ("Show one tag", "labkeeper get cryo/chiller-1/outlet_temperature"),
-            ("Show all tags of a segment as JSON", "labkeeper get 'cryo/**' --json"),
-            ("Read a device now", "labkeeper get --fresh furnace/psu-1/voltage"),
+            (
+                "Show one tag",
+                "labkeeper get cryo/chiller-1/outlet_temperature",
+            ),
+            (
+                "Show all tags of a segment as JSON",
+                "labkeeper get 'cryo/**' --json",
+            ),
+            (
+                "Read a device now",
+                "labkeeper get --fresh furnace/psu-1/voltage",
+            ),
         ],
     ),
-    ("labkeeper watch", &[("Watch all temperatures until Ctrl-C", "labkeeper watch '*/*/*temperature*'")]),
+    (
+        "labkeeper watch",
+        &[(
+            "Watch all temperatures until Ctrl-C",
+            "labkeeper watch '*/*/*temperature*'",
+        )],
+    ),
     (
         "labkeeper history",
         &[
-            ("Show the last hour", "labkeeper history cryo/chiller-1/outlet_temperature"),
-            ("Print the last week as CSV", "labkeeper history cryo/chiller-1/outlet_temperature --from -7d --csv"),
-            ("Print CSV with a column per tag", "labkeeper history 'cryo/chiller-1/*' --wide --every 10s"),
+            (
+                "Show the last hour",
+                "labkeeper history cryo/chiller-1/outlet_temperature",
+            ),
+            (
+                "Print the last week as CSV",
+                "labkeeper history cryo/chiller-1/outlet_temperature --from -7d --csv",
+            ),
+            (
+                "Print CSV with a column per tag",
+                "labkeeper history 'cryo/chiller-1/*' --wide --every 10s",
+            ),
         ],
     ),
-    ("labkeeper export", &[("Export the last week of a segment", "labkeeper export 'cryo/**' --from -7d --out cryo-week")]),
+    (
+        "labkeeper export",
+        &[(
+            "Export the last week of a segment",
+            "labkeeper export 'cryo/**' --from -7d --out cryo-week",
+        )],
+    ),
     (
         "labkeeper set",
         &[
@@ -60,58 +137,133 @@ const EXAMPLES: &[(&str, &[Example])] = &[
                 "Write a setpoint, and wait until it has been read back from the device",
                 "labkeeper set cryo/chiller-1/temperature_setpoint 12.5 --wait verified --reason cooldown",
             ),
-            ("Ramp to a value at 0.5 units per second", "labkeeper set cryo/chiller-1/temperature_setpoint 20 --ramp 0.5"),
+            (
+                "Ramp to a value at 0.5 units per second",
+                "labkeeper set cryo/chiller-1/temperature_setpoint 20 --ramp 0.5",
+            ),
         ],
     ),
     (
         "labkeeper preset",
         &[
-            ("Save the setpoints of a segment", "labkeeper preset save night 'cryo/**'"),
+            (
+                "Save the setpoints of a segment",
+                "labkeeper preset save night 'cryo/**'",
+            ),
             ("Compare them with the lab", "labkeeper preset diff night"),
-            ("Review and write them", "labkeeper preset restore night --reason evening"),
+            (
+                "Review and write them",
+                "labkeeper preset restore night --reason evening",
+            ),
             ("Write back the earlier values", "labkeeper preset undo"),
         ],
     ),
     (
         "labkeeper run",
         &[
-            ("Run an action", "labkeeper run vacuum/pump/start --reason pumpdown"),
-            ("Select the action first, and confirm it at a prompt", "labkeeper run vacuum/pump/vent --select"),
+            (
+                "Run an action",
+                "labkeeper run vacuum/pump/start --reason pumpdown",
+            ),
+            (
+                "Select the action first, and confirm it at a prompt",
+                "labkeeper run vacuum/pump/vent --select",
+            ),
         ],
     ),
     (
         "labkeeper alarms",
         &[
             ("List the current alarms", "labkeeper alarms"),
-            ("Acknowledge occurrence 3 of an alarm", "labkeeper alarms ack 'cryo/chiller-1/temperature/high#3'"),
+            (
+                "Acknowledge occurrence 3 of an alarm",
+                "labkeeper alarms ack 'cryo/chiller-1/temperature/high#3'",
+            ),
         ],
     ),
     (
         "labkeeper alarms shelve",
-        &[("Shelve an alarm for two hours", "labkeeper alarms shelve cryo/chiller-1/temperature/high --for 2h --reason calibration")],
+        &[(
+            "Shelve an alarm for two hours",
+            "labkeeper alarms shelve cryo/chiller-1/temperature/high --for 2h --reason calibration",
+        )],
     ),
     (
         "labkeeper site apply",
         &[
-            ("Show the changes, and apply them after confirmation", "labkeeper site apply site.toml"),
-            ("Apply without confirmation", "labkeeper site apply site.toml --yes --reason commissioning"),
+            (
+                "Show the changes, and apply them after confirmation",
+                "labkeeper site apply site.toml",
+            ),
+            (
+                "Apply without confirmation",
+                "labkeeper site apply site.toml --yes --reason commissioning",
+            ),
         ],
     ),
-    ("labkeeper note", &[("Write a note about a device", "labkeeper note refilled --about cryo/chiller-1")]),
-    ("labkeeper logbook", &[("Search the last month", "labkeeper logbook search leak --from -30d")]),
-    ("labkeeper cluster status", &[("Explain the choice of each segment's owner", "labkeeper cluster status --why")]),
+    (
+        "labkeeper note",
+        &[(
+            "Write a note about a device",
+            "labkeeper note refilled --about cryo/chiller-1",
+        )],
+    ),
+    (
+        "labkeeper logbook",
+        &[(
+            "Search the last month",
+            "labkeeper logbook search leak --from -30d",
+        )],
+    ),
+    (
+        "labkeeper cluster status",
+        &[(
+            "Explain the choice of each segment's owner",
+            "labkeeper cluster status --why",
+        )],
+    ),
     (
         "labkeeper cluster drain",
-        &[("Move a node's segments to other nodes before maintenance", "labkeeper cluster drain lab-b --reason upgrade")],
+        &[(
+            "Move a node's segments to other nodes before maintenance",
+            "labkeeper cluster drain lab-b --reason upgrade",
+        )],
     ),
     (
         "labkeeper backup",
-        &[("Create a backup", "labkeeper backup site.backup"), ("Verify a backup", "labkeeper backup verify site.backup")],
+        &[
+            ("Create a backup", "labkeeper backup site.backup"),
+            ("Verify a backup", "labkeeper backup verify site.backup"),
+        ],
     ),
-    ("labkeeper restore", &[("Rehearse a restore, without contacting any device", "labkeeper restore site.backup --rehearsal")]),
-    ("labkeeper login", &[("Log in as the user ann", "labkeeper login ann --endpoint lab-a:7600")]),
-    ("labkeeper user add", &[("Add a user who can operate one segment", "labkeeper user add bob operator@segment/cryo")]),
-    ("labkeeper token create", &[("Create a read-only token that belongs to the site", "labkeeper token create prometheus viewer --site")]),
+    (
+        "labkeeper restore",
+        &[(
+            "Rehearse a restore, without contacting any device",
+            "labkeeper restore site.backup --rehearsal",
+        )],
+    ),
+    (
+        "labkeeper login",
+        &[(
+            "Log in as the user ann",
+            "labkeeper login ann --endpoint lab-a:7600",
+        )],
+    ),
+    (
+        "labkeeper user add",
+        &[(
+            "Add a user who can operate one segment",
+            "labkeeper user add bob operator@segment/cryo",
+        )],
+    ),
+    (
+        "labkeeper token create",
+        &[(
+            "Create a read-only token that belongs to the site",
+            "labkeeper token create prometheus viewer --site",
+        )],
+    ),
 ];
 
 /// Groups the top-level commands under headings, and adds the examples.
@@ -124,23 +276,36 @@ pub(super) fn add_headings_and_examples(root: Command) -> Command {
 fn template(root: &Command) -> String {
     let header = root.get_styles().get_header();
     let literal = root.get_styles().get_literal();
-    let width = root.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
+    let width = root
+        .get_subcommands()
+        .map(|command| command.get_name().len())
+        .max()
+        .unwrap_or(0);
     let mut lines = vec!["{about-with-newline}\n{usage-heading} {usage}".to_owned()];
     for (heading, names) in HEADINGS {
         lines.push(format!("\n{header}{heading}:{header:#}"));
         for name in *names {
-            let about = root.find_subcommand(name).and_then(Command::get_about).map(ToString::to_string).unwrap_or_default();
+            let about = root
+                .find_subcommand(name)
+                .and_then(Command::get_about)
+                .map(ToString::to_string)
+                .unwrap_or_default();
             lines.push(format!("  {literal}{name:width$}{literal:#}  {about}"));
         }
     }
     lines.push("\nRun `labkeeper help COMMAND` for the options of a command.".to_owned());
-    lines.push(format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}"));
+    lines.push(format!(
+        "\n{header}Options:{header:#}\n{{options}}{{after-help}}"
+    ));
     lines.join("\n")
 }
 
-/// Adds the examples to a command and its subcommands. `parent` is the parent's full name, and is empty for the root.
+/// Adds the examples to a command and its subcommands. `parent` is the parent's full name, and is
+/// empty for the root.
 fn add_examples(mut command: Command, parent: &str) -> Command {
-    let full_name = format!("{parent} {}", command.get_name()).trim_start().to_owned();
+    let full_name = format!("{parent} {}", command.get_name())
+        .trim_start()
+        .to_owned();
     let header = *command.get_styles().get_header();
     let blocks = example_blocks(&full_name, "  ");
     if !blocks.is_empty() {
@@ -149,10 +314,17 @@ fn add_examples(mut command: Command, parent: &str) -> Command {
     command.mut_subcommands(|subcommand| add_examples(subcommand, &full_name))
 }
 
-/// Returns a command's examples as shell text, with `indent` before each line. The text is empty if the command has no examples.
+/// Returns a command's examples as shell text, with `indent` before each line. The text is empty if
+/// the command has no examples.
 pub(super) fn example_blocks(full_name: &str, indent: &str) -> String {
-    let examples = EXAMPLES.iter().filter(|(name, _)| *name == full_name).flat_map(|(_, examples)| examples.iter());
-    examples.map(|(description, line)| format!("{indent}# {description}\n{indent}{line}")).collect::<Vec<_>>().join("\n\n")
+    let examples = EXAMPLES
+        .iter()
+        .filter(|(name, _)| *name == full_name)
+        .flat_map(|(_, examples)| examples.iter());
+    examples
+        .map(|(description, line)| format!("{indent}# {description}\n{indent}{line}"))
+        .collect::<Vec<_>>()
+        .join("\n\n")
 }
 
 #[cfg(test)]
@@ -162,16 +334,29 @@ mod tests {
 
     /// Returns the help that a command line prints.
     fn help(line: &str) -> String {
-        let help = definition().try_get_matches_from(line.split(' ')).expect_err("the help");
-        assert_eq!(help.kind(), clap::error::ErrorKind::DisplayHelp, "{line}: {help}");
+        let help = definition()
+            .try_get_matches_from(line.split(' '))
+            .expect_err("the help");
+        assert_eq!(
+            help.kind(),
+            clap::error::ErrorKind::DisplayHelp,
+            "{line}: {help}"
+        );
         help.render().to_string()
     }
 
     #[test]
     fn every_visible_command_has_exactly_one_heading() {
         let root = definition();
-        let mut visible: Vec<&str> = root.get_subcommands().filter(|command| !command.is_hide_set()).map(Command::get_name).collect();
-        let mut listed: Vec<&str> = HEADINGS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        let mut visible: Vec<&str> = root
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set())
+            .map(Command::get_name)
+            .collect();
+        let mut listed: Vec<&str> = HEADINGS
+            .iter()
+            .flat_map(|(_, names)| names.iter().copied())
+            .collect();
         visible.sort_unstable();
         listed.sort_unstable();
         assert_eq!(listed, visible, "list each command once in HEADINGS");
@@ -183,13 +368,22 @@ mod tests {
         for line in ["labkeeper -h", "labkeeper --help", "labkeeper help"] {
             let text = help(line);
             for (heading, names) in HEADINGS {
-                assert!(text.contains(&format!("\n{heading}:\n  {} ", names[0])), "{heading}: {text}");
+                assert!(
+                    text.contains(&format!("\n{heading}:\n  {} ", names[0])),
+                    "{heading}: {text}"
+                );
             }
-            for command in root.get_subcommands().filter(|command| !command.is_hide_set()) {
+            for command in root
+                .get_subcommands()
+                .filter(|command| !command.is_hide_set())
+            {
                 let about = command.get_about().expect("a description").to_string();
                 assert!(text.contains(&format!("  {about}\n")), "{about}: {text}");
             }
-            assert!(text.contains("--endpoint <HOST:PORT>") && text.contains("--version"), "{text}");
+            assert!(
+                text.contains("--endpoint <HOST:PORT>") && text.contains("--version"),
+                "{text}"
+            );
         }
     }
 
@@ -198,12 +392,22 @@ mod tests {
         for (name, examples) in EXAMPLES {
             for flag in ["-h", "--help"] {
                 let text = help(&format!("{name} {flag}"));
-                assert!(text.trim_end().ends_with(&format!("Examples:\n{}", example_blocks(name, "  "))), "{name}: {text}");
+                assert!(
+                    text.trim_end()
+                        .ends_with(&format!("Examples:\n{}", example_blocks(name, "  "))),
+                    "{name}: {text}"
+                );
             }
             for (_, line) in *examples {
-                assert!(line.starts_with(*name), "{line} is not an example of {name}");
+                assert!(
+                    line.starts_with(*name),
+                    "{line} is not an example of {name}"
+                );
                 // No quoted argument contains a space.
-                let parsed = parse(line.split(' ').map(|word| std::ffi::OsString::from(word.trim_matches('\''))));
+                let parsed = parse(
+                    line.split(' ')
+                        .map(|word| std::ffi::OsString::from(word.trim_matches('\''))),
+                );
                 assert!(matches!(parsed, Ok(Some(_))), "{line}: {parsed:?}");
             }
         }

@@ -5,8 +5,9 @@
 //!                       └──────────────── error: one line on stderr, exit code 1 or 2
 //! ```
 //!
-//! Commands are thin clients: the nodes make every decision about devices, setpoints and membership. Output with `--json` has stable keys,
-//! and a golden test next to each output type checks them.
+//! Commands are thin clients: the nodes make every decision about devices, setpoints and
+//! membership. Output with `--json` has stable keys, and a golden test next to each output type
+//! checks them.
 
 mod client;
 mod commands;
@@ -117,12 +118,17 @@ enum Command {
     Man(commands::host::about::ManArgs),
 }
 
-/// Runs the process's command line and returns the exit status: 0 for success, 1 for failure, 2 for bad usage or an invalid file.
+/// Runs the process's command line and returns the exit status: 0 for success, 1 for failure, 2 for
+/// bad usage or an invalid file.
 #[must_use]
 pub fn main(node: NodeProgram, build: Build) -> ExitCode {
     let argv: Vec<_> = std::env::args_os().collect();
     // clap stops at `--version` and ignores the arguments after it.
-    let result = if argv.len() == 3 && ["--version", "--json"].iter().all(|flag| argv.iter().any(|arg| arg == flag)) {
+    let result = if argv.len() == 3
+        && ["--version", "--json"]
+            .iter()
+            .all(|flag| argv.iter().any(|arg| arg == flag))
+    {
         output::Output { json: true }.json(&build, output::JsonLayout::Document)
     } else {
         parse(argv).and_then(|arguments| arguments.map_or(Ok(()), |arguments| run(arguments, node)))
@@ -145,22 +151,39 @@ fn definition() -> clap::Command {
     help::add_headings_and_examples(client::ClientArgs::make_global(Arguments::command()))
 }
 
-/// Parses the arguments. Returns `None` if they only requested the help or the version, which has then been printed.
-fn parse(arguments: impl IntoIterator<Item = std::ffi::OsString>) -> Result<Option<Arguments>, CliError> {
-    let parsed = definition().try_get_matches_from(arguments).and_then(|matches| {
-        let mut arguments = Arguments::from_arg_matches(&matches)?;
-        arguments.named_tags = commands::tags::suggest::NamedTags::of(&matches);
-        if let (Command::Set(args), Some(matches)) = (&mut arguments.command, matches.subcommand_matches("set")) {
-            args.is_wait_default = matches.value_source("wait") == Some(clap::parser::ValueSource::DefaultValue);
-        }
-        Ok(arguments)
-    });
+/// Parses the arguments. Returns `None` if they only requested the help or the version, which has
+/// then been printed.
+fn parse(
+    arguments: impl IntoIterator<Item = std::ffi::OsString>,
+) -> Result<Option<Arguments>, CliError> {
+    let parsed = definition()
+        .try_get_matches_from(arguments)
+        .and_then(|matches| {
+            let mut arguments = Arguments::from_arg_matches(&matches)?;
+            arguments.named_tags = commands::tags::suggest::NamedTags::of(&matches);
+            if let (Command::Set(args), Some(matches)) =
+                (&mut arguments.command, matches.subcommand_matches("set"))
+            {
+                args.is_wait_default =
+                    matches.value_source("wait") == Some(clap::parser::ValueSource::DefaultValue);
+            }
+            Ok(arguments)
+        });
     match parsed {
         Ok(arguments) => Ok(Some(arguments)),
-        Err(help) if !help.use_stderr() => help.print().map(|()| None).map_err(|_| CliError::output_closed()),
-        Err(help) if help.kind() == clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+        Err(help) if !help.use_stderr() => help
+            .print()
+            .map(|()| None)
+            .map_err(|_| CliError::output_closed()),
+        Err(help)
+            if help.kind() == clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand =>
+        {
             help.print().map_err(|_| CliError::output_closed())?;
-            Err(CliError::usage(labkeeper_model::ErrorCode::BadRequest, "no command was given", "choose one of the commands above"))
+            Err(CliError::usage(
+                labkeeper_model::ErrorCode::BadRequest,
+                "no command was given",
+                "choose one of the commands above",
+            ))
         }
         Err(error) => Err(error.into()),
     }
@@ -171,7 +194,8 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
         .enable_all()
         .build()
         .map_err(|error| CliError::internal(format!("cannot start the runtime: {error}")))?;
-    // Run on the main thread, which lives as long as the process. The kernel kills a child of `demo` when the thread that started it exits.
+    // Run on the main thread, which lives as long as the process. The kernel kills a child of
+    // `demo` when the thread that started it exits.
     let result = runtime.block_on(async {
         match arguments.command {
             Command::Dev(args) => Err(commands::host::dev::run(args)),
@@ -199,14 +223,22 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::History(args) => commands::tags::history::run(args).await,
             Command::Export(args) => commands::tags::history::export::run(args).await,
             Command::Watch(args) => commands::tags::watch::run(args).await,
-            Command::Set(args) => commands::tags::set::run(args).await.map_err(CliError::with_text_hint),
-            Command::Run(args) => commands::tags::run::run(args).await.map_err(CliError::with_text_hint),
+            Command::Set(args) => commands::tags::set::run(args)
+                .await
+                .map_err(CliError::with_text_hint),
+            Command::Run(args) => commands::tags::run::run(args)
+                .await
+                .map_err(CliError::with_text_hint),
             Command::Stop(args) => commands::tags::stop::run(args).await,
             Command::Cancel(args) => commands::tags::cancel::run(args).await,
             Command::Ramp(command) => commands::tags::ramp::run(command).await,
             Command::Preset(command) => commands::presets::run(command).await,
-            Command::Select(args) => commands::tags::select::run(args).await.map_err(CliError::with_text_hint),
-            Command::Countersign(args) => commands::tags::countersign::run(args).await.map_err(CliError::with_text_hint),
+            Command::Select(args) => commands::tags::select::run(args)
+                .await
+                .map_err(CliError::with_text_hint),
+            Command::Countersign(args) => commands::tags::countersign::run(args)
+                .await
+                .map_err(CliError::with_text_hint),
             Command::Commands(args) => commands::tags::list_commands::run(args).await,
             Command::Control(command) => commands::tags::control::run(command).await,
             Command::Interlocks(args) => commands::tags::interlocks::run(args).await,
@@ -231,10 +263,13 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
         }
     });
     let result = match (result, arguments.named_tags) {
-        (Err(error), Some(tags)) if error.has_code(labkeeper_model::ErrorCode::UnknownTag) => Err(runtime.block_on(tags.suggest(error))),
+        (Err(error), Some(tags)) if error.has_code(labkeeper_model::ErrorCode::UnknownTag) => {
+            Err(runtime.block_on(tags.suggest(error)))
+        }
         (result, _) => result,
     };
-    // A thread may still be busy with a large history file or an abandoned request. Neither may delay the exit.
+    // A thread may still be busy with a large history file or an abandoned request. Neither may
+    // delay the exit.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
 }
@@ -368,7 +403,11 @@ mod tests {
     #[test]
     fn documented_command_lines_parse() {
         for line in EXAMPLES {
-            assert!(matches!(parsed(line), Ok(Some(_))), "{line}: {:?}", parsed(line).err());
+            assert!(
+                matches!(parsed(line), Ok(Some(_))),
+                "{line}: {:?}",
+                parsed(line).err()
+            );
         }
     }
 
@@ -378,26 +417,59 @@ mod tests {
         for line in EXAMPLES {
             let line = line.replacen("labkeeper ", &format!("labkeeper {common} "), 1);
             // If an option is repeated after the subcommand, the later value applies.
-            assert!(matches!(parsed(&line), Ok(Some(_))), "{line}: {:?}", parsed(&line).err());
+            assert!(
+                matches!(parsed(&line), Ok(Some(_))),
+                "{line}: {:?}",
+                parsed(&line).err()
+            );
         }
-        let client = |line: &str| match parsed(line).map(|arguments| arguments.map(|arguments| arguments.command)) {
+        let client = |line: &str| match parsed(line)
+            .map(|arguments| arguments.map(|arguments| arguments.command))
+        {
             Ok(Some(Command::Cluster(commands::cluster::ClusterCommand::Rekey(client)))) => client,
             other => panic!("{line}: {other:?}"),
         };
         let before = client(&format!("labkeeper {common} cluster rekey"));
         assert_eq!(before.endpoint, ["a:1", "b:1"]);
-        assert_eq!((before.timeout.as_secs(), before.actor().as_str(), before.json), (7, "ann", true));
-        assert_eq!(client("labkeeper cluster --endpoint a:1 rekey").endpoint, ["a:1"]);
-        assert_eq!(client("labkeeper --endpoint a:1 cluster rekey --endpoint b:1").endpoint, ["b:1"]);
+        assert_eq!(
+            (
+                before.timeout.as_secs(),
+                before.actor().as_str(),
+                before.json
+            ),
+            (7, "ann", true)
+        );
+        assert_eq!(
+            client("labkeeper cluster --endpoint a:1 rekey").endpoint,
+            ["a:1"]
+        );
+        assert_eq!(
+            client("labkeeper --endpoint a:1 cluster rekey --endpoint b:1").endpoint,
+            ["b:1"]
+        );
         assert_eq!(client("labkeeper cluster rekey").timeout.as_secs(), 5);
     }
 
     #[test]
     fn usage_error_is_a_single_line() {
-        let error = parsed("labkeeper set cryo/a/t 5 --wait soon").expect_err("an error").to_string();
-        assert!(error.starts_with("LAB5001 bad_request: invalid value 'soon' for '--wait <WAIT>'"), "{error}");
-        assert!(error.contains("possible values: committed, written, verified") && !error.contains('\n'), "{error}");
-        let unknown = parsed("labkeeper drain lab-a").expect_err("an error").to_string();
-        assert!(unknown.contains("unrecognized subcommand 'drain'") && !unknown.contains('\n'), "{unknown}");
+        let error = parsed("labkeeper set cryo/a/t 5 --wait soon")
+            .expect_err("an error")
+            .to_string();
+        assert!(
+            error.starts_with("LAB5001 bad_request: invalid value 'soon' for '--wait <WAIT>'"),
+            "{error}"
+        );
+        assert!(
+            error.contains("possible values: committed, written, verified")
+                && !error.contains('\n'),
+            "{error}"
+        );
+        let unknown = parsed("labkeeper drain lab-a")
+            .expect_err("an error")
+            .to_string();
+        assert!(
+            unknown.contains("unrecognized subcommand 'drain'") && !unknown.contains('\n'),
+            "{unknown}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Errors and warnings about an input file, independent of its format. Each has a location, a description and a remedy.
+//! Errors and warnings about an input file, independent of its format. Each has a location, a
+//! description and a remedy.
 
 use labkeeper_model::ErrorCode;
 use labkeeper_model::site::Severity;
@@ -30,7 +31,8 @@ impl Finding {
 }
 
 impl fmt::Display for Finding {
-    /// Always writes one line, such as `node.toml:7: listen.grpc: "x" is not an address; write it like "0.0.0.0:7600"`.
+    /// Always writes one line, such as `node.toml:7: listen.grpc: "x" is not an address; write it
+    /// like "0.0.0.0:7600"`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.file)?;
         if let Some(line) = self.line {
@@ -39,7 +41,12 @@ impl fmt::Display for Finding {
         if !self.key.is_empty() {
             write!(f, ": {}", self.key)?;
         }
-        write!(f, ": {}; {}", self.message.replace('\n', " "), self.remedy.replace('\n', " "))
+        write!(
+            f,
+            ": {}; {}",
+            self.message.replace('\n', " "),
+            self.remedy.replace('\n', " ")
+        )
     }
 }
 
@@ -63,18 +70,26 @@ impl ConfigError {
             message: reason.to_owned(),
             remedy: as_clause(code.remedy()),
         };
-        Self { code, findings: vec![finding] }
+        Self {
+            code,
+            findings: vec![finding],
+        }
     }
 }
 
-/// Converts a sentence for use inside a line. Removes the final period, and lowercases the first letter unless the first word has other
-/// capitals.
+/// Converts a sentence for use inside a line. Removes the final period, and lowercases the first
+/// letter unless the first word has other capitals.
 #[must_use]
 pub fn as_clause(sentence: &str) -> String {
     let sentence = sentence.trim_end_matches('.');
     let mut chars = sentence.chars();
     match chars.next() {
-        Some(first) if chars.clone().take_while(|c| c.is_alphabetic()).all(char::is_lowercase) => {
+        Some(first)
+            if chars
+                .clone()
+                .take_while(|c| c.is_alphabetic())
+                .all(char::is_lowercase) =>
+        {
             first.to_lowercase().chain(chars).collect()
         }
         _ => sentence.to_owned(),
@@ -87,7 +102,12 @@ impl fmt::Display for ConfigError {
         let errors = self.findings.iter().filter(|finding| finding.is_error());
         for (i, finding) in errors.enumerate() {
             let line_break = if i > 0 { "\n" } else { "" };
-            write!(f, "{line_break}{} {}: {finding}", self.code, self.code.name())?;
+            write!(
+                f,
+                "{line_break}{} {}: {finding}",
+                self.code,
+                self.code.name()
+            )?;
         }
         Ok(())
     }
@@ -107,7 +127,11 @@ mod tests {
 
     #[test]
     fn finding_with_line_breaks_is_displayed_on_one_line() {
-        let error = ConfigError::unreadable(ErrorCode::ConfigUnreadable, "node.toml", "no such\nfile");
-        assert_eq!(error.to_string(), "LAB1002 config_unreadable: node.toml: no such file; check the path and its permissions");
+        let error =
+            ConfigError::unreadable(ErrorCode::ConfigUnreadable, "node.toml", "no such\nfile");
+        assert_eq!(
+            error.to_string(),
+            "LAB1002 config_unreadable: node.toml: no such file; check the path and its permissions"
+        );
     }
 }

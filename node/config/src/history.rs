@@ -9,7 +9,11 @@ use std::time::Duration;
 use toml::de::DeValue;
 
 const DAY: Duration = Duration::from_secs(86_400);
-const SCOPES: &[(HistoryScope, &str)] = &[(HistoryScope::All, "all"), (HistoryScope::Own, "own"), (HistoryScope::Nothing, "none")];
+const SCOPES: &[(HistoryScope, &str)] = &[
+    (HistoryScope::All, "all"),
+    (HistoryScope::Own, "own"),
+    (HistoryScope::Nothing, "none"),
+];
 /// More copies than any site has nodes are a typing error.
 const COPIES_MAX: u32 = 100;
 
@@ -33,17 +37,30 @@ impl HistoryConfig {
     const DEFAULT_RETENTION: Duration = Duration::from_secs(30 * 86_400);
 
     pub(super) fn read(table: Option<&Table<'_>>, data_dir: &Path, reach: &[String]) -> Self {
-        let segments = table.and_then(|table| table.get("segments", values::keyword(SCOPES))).unwrap_or_default();
-        if let Some(table) = table.filter(|_| segments == HistoryScope::Nothing && !reach.is_empty()) {
+        let segments = table
+            .and_then(|table| table.get("segments", values::keyword(SCOPES)))
+            .unwrap_or_default();
+        if let Some(table) =
+            table.filter(|_| segments == HistoryScope::Nothing && !reach.is_empty())
+        {
             let remedy = "use \"own\", or make the node a witness with reach = []";
-            table.error("segments", InvalidValue::new("is \"none\", but the node can control devices", remedy));
+            table.error(
+                "segments",
+                InvalidValue::new("is \"none\", but the node can control devices", remedy),
+            );
         }
         let default_copies = if segments == HistoryScope::Own { 2 } else { 1 };
         Self {
             segments,
-            copies: table.and_then(|table| table.get("copies", values::small_integer_in(1..=COPIES_MAX))).unwrap_or(default_copies),
-            dir: table.and_then(|table| table.get("dir", file_path)).unwrap_or_else(|| data_dir.join("history")),
-            keep: table.and_then(|table| table.get("keep", retention)).unwrap_or(Self::DEFAULT_RETENTION),
+            copies: table
+                .and_then(|table| table.get("copies", values::small_integer_in(1..=COPIES_MAX)))
+                .unwrap_or(default_copies),
+            dir: table
+                .and_then(|table| table.get("dir", file_path))
+                .unwrap_or_else(|| data_dir.join("history")),
+            keep: table
+                .and_then(|table| table.get("keep", retention))
+                .unwrap_or(Self::DEFAULT_RETENTION),
             disk: table.and_then(|table| table.get("disk", values::disk_size)),
         }
     }
@@ -51,6 +68,16 @@ impl HistoryConfig {
 
 /// Parses the retention period. It must be at least a day, because history files cover whole days.
 pub(super) fn retention(value: &DeValue<'_>) -> Result<Duration, InvalidValue> {
-    let time = values::duration(value).map_err(|invalid| InvalidValue { remedy: "write it like \"30d\"".into(), ..invalid })?;
-    if time < DAY { Err(InvalidValue::new("is less than a day", "write it like \"30d\"")) } else { Ok(time) }
+    let time = values::duration(value).map_err(|invalid| InvalidValue {
+        remedy: "write it like \"30d\"".into(),
+        ..invalid
+    })?;
+    if time < DAY {
+        Err(InvalidValue::new(
+            "is less than a day",
+            "write it like \"30d\"",
+        ))
+    } else {
+        Ok(time)
+    }
 }

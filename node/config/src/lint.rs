@@ -1,11 +1,14 @@
-//! Lints a site's alarm configuration, with the checks of an alarm review (ISA-18.2 calls it rationalisation).
+//! Lints a site's alarm configuration, with the checks of an alarm review (ISA-18.2 calls it
+//! rationalisation).
 //!
-//! Lint findings are never errors: a site with findings can be applied and runs. The checks use neither files nor live alarm state.
+//! Lint findings are never errors: a site with findings can be applied and runs. The checks use
+//! neither files nor live alarm state.
 
 use labkeeper_model::site::{AlarmKind, AlarmSpec, Priority, SiteSpec, TagSpec};
 
-/// The maximum share of critical alarms, in percent. Priorities lose their meaning if too many alarms are urgent. This limit and the next
-/// come from the 80/15/5 distribution commonly quoted from EEMUA 191 and ISA-18.2.
+/// The maximum share of critical alarms, in percent. Priorities lose their meaning if too many
+/// alarms are urgent. This limit and the next come from the 80/15/5 distribution commonly quoted
+/// from EEMUA 191 and ISA-18.2.
 const CRITICAL_PERCENT_MAX: usize = 5;
 /// The maximum share of high-priority alarms, in percent.
 const HIGH_PERCENT_MAX: usize = 15;
@@ -41,24 +44,30 @@ impl Lint {
         let mut lint = Self::default();
         for (path, _, tag) in site.tags() {
             for alarm in &tag.alarms {
-                let index = Priority::ALL.iter().position(|(priority, _)| *priority == alarm.priority);
+                let index = Priority::ALL
+                    .iter()
+                    .position(|(priority, _)| *priority == alarm.priority);
                 if let Some(count) = index.and_then(|index| lint.priorities.get_mut(index)) {
                     *count += 1;
                 }
                 let subject = format!("{path}/{}", alarm.name);
-                lint.findings.extend(check_alarm(alarm, tag).map(|(rule, message, remedy)| LintFinding {
-                    rule,
-                    subject: subject.clone(),
-                    message,
-                    remedy,
-                }));
+                lint.findings
+                    .extend(
+                        check_alarm(alarm, tag).map(|(rule, message, remedy)| LintFinding {
+                            rule,
+                            subject: subject.clone(),
+                            message,
+                            remedy,
+                        }),
+                    );
             }
         }
         lint.check_distribution();
         lint
     }
 
-    /// Returns the number of alarms that are announced to operators. Diagnostic alarms only go to the journal and are not counted.
+    /// Returns the number of alarms that are announced to operators. Diagnostic alarms only go to
+    /// the journal and are not counted.
     #[must_use]
     pub fn announced(&self) -> usize {
         self.priorities.iter().sum::<usize>() - self.count(Priority::Diagnostic)
@@ -67,11 +76,15 @@ impl Lint {
     /// Returns the number of alarms with this priority.
     #[must_use]
     pub fn count(&self, priority: Priority) -> usize {
-        Priority::ALL.iter().zip(self.priorities).find(|((known, _), _)| *known == priority).map_or(0, |(_, count)| count)
+        Priority::ALL
+            .iter()
+            .zip(self.priorities)
+            .find(|((known, _), _)| *known == priority)
+            .map_or(0, |(_, count)| count)
     }
 
-    /// Returns a priority's share of the announced alarms in percent, rounded up. For example, 1 of 30 is 4 %, which is below the 5 %
-    /// limit.
+    /// Returns a priority's share of the announced alarms in percent, rounded up. For example, 1 of
+    /// 30 is 4 %, which is below the 5 % limit.
     #[must_use]
     pub fn percent(&self, priority: Priority) -> usize {
         (self.count(priority) * 100).div_ceil(self.announced().max(1))
@@ -82,7 +95,10 @@ impl Lint {
         if announced < DISTRIBUTION_ALARMS_MIN {
             return;
         }
-        for (priority, percent_max) in [(Priority::Critical, CRITICAL_PERCENT_MAX), (Priority::High, HIGH_PERCENT_MAX)] {
+        for (priority, percent_max) in [
+            (Priority::Critical, CRITICAL_PERCENT_MAX),
+            (Priority::High, HIGH_PERCENT_MAX),
+        ] {
             let count = self.count(priority);
             if count * 100 > announced * percent_max {
                 let message = format!(
@@ -91,7 +107,12 @@ impl Lint {
                     self.percent(priority)
                 );
                 let remedy = "reserve this priority for the alarms that must be handled first";
-                self.findings.push(LintFinding { rule: "priority-distribution", subject: String::new(), message, remedy });
+                self.findings.push(LintFinding {
+                    rule: "priority-distribution",
+                    subject: String::new(),
+                    message,
+                    remedy,
+                });
             }
         }
     }
@@ -101,10 +122,18 @@ type RuleViolation = (&'static str, String, &'static str);
 
 /// Runs all per-alarm rules.
 fn check_alarm(alarm: &AlarmSpec, tag: &TagSpec) -> impl Iterator<Item = RuleViolation> {
-    [no_guidance(alarm), incomplete_guidance(alarm), no_deadband(alarm, tag), no_unit(alarm, tag)].into_iter().flatten()
+    [
+        no_guidance(alarm),
+        incomplete_guidance(alarm),
+        no_deadband(alarm, tag),
+        no_unit(alarm, tag),
+    ]
+    .into_iter()
+    .flatten()
 }
 
-/// Flags an alarm without guidance. A condition that requires no operator action should not be an alarm.
+/// Flags an alarm without guidance. A condition that requires no operator action should not be an
+/// alarm.
 fn no_guidance(alarm: &AlarmSpec) -> Option<RuleViolation> {
     (alarm.priority != Priority::Diagnostic && alarm.guidance.action.is_empty()).then(|| {
         let message = "it has no guidance for the operator".to_owned();
@@ -113,7 +142,10 @@ fn no_guidance(alarm: &AlarmSpec) -> Option<RuleViolation> {
 }
 
 fn incomplete_guidance(alarm: &AlarmSpec) -> Option<RuleViolation> {
-    let missing = match (alarm.guidance.consequence.is_empty(), alarm.guidance.response_time.is_none()) {
+    let missing = match (
+        alarm.guidance.consequence.is_empty(),
+        alarm.guidance.response_time.is_none(),
+    ) {
         (true, true) => "a consequence nor a response time",
         (true, false) => "consequence",
         (false, true) => "response time",
@@ -121,30 +153,51 @@ fn incomplete_guidance(alarm: &AlarmSpec) -> Option<RuleViolation> {
     };
     let is_urgent = matches!(alarm.priority, Priority::Critical | Priority::High);
     (is_urgent && !alarm.guidance.action.is_empty()).then(|| {
-        let negation = if missing.contains(" nor ") { "neither" } else { "no" };
+        let negation = if missing.contains(" nor ") {
+            "neither"
+        } else {
+            "no"
+        };
         (
             "thin-guidance",
-            format!("its priority is {}, but its guidance gives {negation} {missing}", alarm.priority.as_str()),
+            format!(
+                "its priority is {}, but its guidance gives {negation} {missing}",
+                alarm.priority.as_str()
+            ),
             "add consequence and response_time",
         )
     })
 }
 
-/// Flags a limit alarm that can chatter. A value close to the limit crosses it repeatedly because of noise.
+/// Flags a limit alarm that can chatter. A value close to the limit crosses it repeatedly because
+/// of noise.
 fn no_deadband(alarm: &AlarmSpec, tag: &TagSpec) -> Option<RuleViolation> {
-    let is_limit = matches!(alarm.kind, AlarmKind::Levels(_) | AlarmKind::Deviation { .. });
-    let is_debounced = alarm.deadband > 0.0 || !alarm.on_delay.is_zero() || !alarm.off_delay.is_zero();
+    let is_limit = matches!(
+        alarm.kind,
+        AlarmKind::Levels(_) | AlarmKind::Deviation { .. }
+    );
+    let is_debounced =
+        alarm.deadband > 0.0 || !alarm.on_delay.is_zero() || !alarm.off_delay.is_zero();
     (is_limit && tag.value_type.is_number() && !is_debounced).then(|| {
         let message = "it has neither a deadband nor a delay, so it chatters when the value is near its limit".to_owned();
         ("no-deadband", message, "add deadband = about 1 % of the range, or a delay")
     })
 }
 
-/// Flags a limit on a tag without a unit. Expressions that use the tag cannot be unit-checked, and operators must know the unit by heart.
+/// Flags a limit on a tag without a unit. Expressions that use the tag cannot be unit-checked, and
+/// operators must know the unit by heart.
 fn no_unit(alarm: &AlarmSpec, tag: &TagSpec) -> Option<RuleViolation> {
-    let has_limit = matches!(alarm.kind, AlarmKind::Levels(_) | AlarmKind::Deviation { .. } | AlarmKind::Rate { .. });
-    (has_limit && tag.unit.is_empty())
-        .then(|| ("no-unit", "its limit is a number without a unit".to_owned(), "add unit to the tag; \"1\" if it has none"))
+    let has_limit = matches!(
+        alarm.kind,
+        AlarmKind::Levels(_) | AlarmKind::Deviation { .. } | AlarmKind::Rate { .. }
+    );
+    (has_limit && tag.unit.is_empty()).then(|| {
+        (
+            "no-unit",
+            "its limit is a number without a unit".to_owned(),
+            "add unit to the tag; \"1\" if it has none",
+        )
+    })
 }
 
 #[cfg(test)]

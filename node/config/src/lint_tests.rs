@@ -11,7 +11,10 @@ fn name(text: &str) -> Name {
 fn clean_alarm(priority: Priority) -> AlarmSpec {
     AlarmSpec {
         name: name("high"),
-        kind: AlarmKind::Levels(Levels { hi: Some(30.0), ..Levels::default() }),
+        kind: AlarmKind::Levels(Levels {
+            hi: Some(30.0),
+            ..Levels::default()
+        }),
         deadband: 0.5,
         priority,
         guidance: Guidance {
@@ -26,10 +29,22 @@ fn clean_alarm(priority: Priority) -> AlarmSpec {
 
 /// Returns a site that has each alarm on its own tag, with the unit degC.
 fn site(alarms: &[AlarmSpec]) -> SiteSpec {
-    let tag =
-        |alarm: &AlarmSpec| TagSpec { value_type: ValueType::F32, unit: "degC".into(), alarms: vec![alarm.clone()], ..TagSpec::default() };
-    let tags = alarms.iter().enumerate().map(|(n, alarm)| (name(&format!("t{n:03}")), tag(alarm))).collect();
-    let device = DeviceSpec { segment: name("cryo"), tags, ..DeviceSpec::default() };
+    let tag = |alarm: &AlarmSpec| TagSpec {
+        value_type: ValueType::F32,
+        unit: "degC".into(),
+        alarms: vec![alarm.clone()],
+        ..TagSpec::default()
+    };
+    let tags = alarms
+        .iter()
+        .enumerate()
+        .map(|(n, alarm)| (name(&format!("t{n:03}")), tag(alarm)))
+        .collect();
+    let device = DeviceSpec {
+        segment: name("cryo"),
+        tags,
+        ..DeviceSpec::default()
+    };
     SiteSpec {
         segments: [(name("cryo"), SegmentSpec::default())].into(),
         devices: [(name("chiller-1"), device)].into(),
@@ -38,7 +53,11 @@ fn site(alarms: &[AlarmSpec]) -> SiteSpec {
 }
 
 fn rules(site: &SiteSpec) -> Vec<&'static str> {
-    Lint::of(site).findings.iter().map(|finding| finding.rule).collect()
+    Lint::of(site)
+        .findings
+        .iter()
+        .map(|finding| finding.rule)
+        .collect()
 }
 
 #[test]
@@ -49,36 +68,74 @@ fn complete_alarm_has_no_findings() {
 
 #[test]
 fn alarm_without_guidance_is_reported() {
-    let without_guidance = |priority| AlarmSpec { guidance: Guidance::default(), ..clean_alarm(priority) };
+    let without_guidance = |priority| AlarmSpec {
+        guidance: Guidance::default(),
+        ..clean_alarm(priority)
+    };
     let lint = Lint::of(&site(&[without_guidance(Priority::Low)]));
     assert_eq!(
-        lint.findings.iter().map(|a| (a.rule, a.subject.as_str())).collect::<Vec<_>>(),
+        lint.findings
+            .iter()
+            .map(|a| (a.rule, a.subject.as_str()))
+            .collect::<Vec<_>>(),
         [("no-guidance", "cryo/chiller-1/t000/high")]
     );
-    assert_eq!(rules(&site(&[without_guidance(Priority::Diagnostic)])), [""; 0], "diagnostic alarms need no guidance");
+    assert_eq!(
+        rules(&site(&[without_guidance(Priority::Diagnostic)])),
+        [""; 0],
+        "diagnostic alarms need no guidance"
+    );
 }
 
 #[test]
 fn urgent_alarm_needs_consequence_and_response_time() {
-    let action_only = |priority| AlarmSpec { guidance: Guidance { action: "run".into(), ..Guidance::default() }, ..clean_alarm(priority) };
-    assert_eq!(rules(&site(&[action_only(Priority::High)])), ["thin-guidance"]);
+    let action_only = |priority| AlarmSpec {
+        guidance: Guidance {
+            action: "run".into(),
+            ..Guidance::default()
+        },
+        ..clean_alarm(priority)
+    };
+    assert_eq!(
+        rules(&site(&[action_only(Priority::High)])),
+        ["thin-guidance"]
+    );
     assert_eq!(rules(&site(&[action_only(Priority::Medium)])), [""; 0]);
 }
 
 #[test]
 fn a_limit_needs_a_deadband_or_a_delay() {
-    let undamped = AlarmSpec { deadband: 0.0, ..clean_alarm(Priority::Low) };
-    assert_eq!(rules(&site(std::slice::from_ref(&undamped))), ["no-deadband"]);
-    let delayed = AlarmSpec { off_delay: Duration::from_secs(5), ..undamped.clone() };
+    let undamped = AlarmSpec {
+        deadband: 0.0,
+        ..clean_alarm(Priority::Low)
+    };
+    assert_eq!(
+        rules(&site(std::slice::from_ref(&undamped))),
+        ["no-deadband"]
+    );
+    let delayed = AlarmSpec {
+        off_delay: Duration::from_secs(5),
+        ..undamped.clone()
+    };
     assert_eq!(rules(&site(&[delayed])), [""; 0]);
-    let changed = AlarmSpec { kind: AlarmKind::Changed, ..undamped };
-    assert_eq!(rules(&site(&[changed])), [""; 0], "a change alarm has no limit");
+    let changed = AlarmSpec {
+        kind: AlarmKind::Changed,
+        ..undamped
+    };
+    assert_eq!(
+        rules(&site(&[changed])),
+        [""; 0],
+        "a change alarm has no limit"
+    );
 }
 
 #[test]
 fn a_limit_needs_a_unit() {
     let mut site = site(&[clean_alarm(Priority::Low)]);
-    site.devices.values_mut().flat_map(|device| device.tags.values_mut()).for_each(|tag| tag.unit.clear());
+    site.devices
+        .values_mut()
+        .flat_map(|device| device.tags.values_mut())
+        .for_each(|tag| tag.unit.clear());
     assert_eq!(rules(&site), ["no-unit"]);
 }
 
@@ -87,13 +144,38 @@ fn too_many_urgent_alarms_are_reported() {
     let site_with_priorities = |critical: usize, high: usize, medium: usize, diagnostic: usize| {
         let alarms_of = |priority, count| std::iter::repeat_n(clean_alarm(priority), count);
         let all = alarms_of(Priority::Critical, critical).chain(alarms_of(Priority::High, high));
-        site(&all.chain(alarms_of(Priority::Medium, medium)).chain(alarms_of(Priority::Diagnostic, diagnostic)).collect::<Vec<_>>())
+        site(
+            &all.chain(alarms_of(Priority::Medium, medium))
+                .chain(alarms_of(Priority::Diagnostic, diagnostic))
+                .collect::<Vec<_>>(),
+        )
     };
-    assert_eq!(rules(&site_with_priorities(5, 15, 80, 0)), [""; 0], "exactly the target distribution");
-    assert_eq!(rules(&site_with_priorities(6, 15, 79, 0)), ["priority-distribution"]);
-    assert_eq!(rules(&site_with_priorities(5, 16, 79, 0)), ["priority-distribution"]);
-    assert_eq!(rules(&site_with_priorities(2, 0, 18, 80)), ["priority-distribution"], "diagnostic alarms are not counted");
-    assert_eq!(rules(&site_with_priorities(19, 0, 0, 0)), [""; 0], "too few alarms to check the distribution");
+    assert_eq!(
+        rules(&site_with_priorities(5, 15, 80, 0)),
+        [""; 0],
+        "exactly the target distribution"
+    );
+    assert_eq!(
+        rules(&site_with_priorities(6, 15, 79, 0)),
+        ["priority-distribution"]
+    );
+    assert_eq!(
+        rules(&site_with_priorities(5, 16, 79, 0)),
+        ["priority-distribution"]
+    );
+    assert_eq!(
+        rules(&site_with_priorities(2, 0, 18, 80)),
+        ["priority-distribution"],
+        "diagnostic alarms are not counted"
+    );
+    assert_eq!(
+        rules(&site_with_priorities(19, 0, 0, 0)),
+        [""; 0],
+        "too few alarms to check the distribution"
+    );
     let lint = Lint::of(&site_with_priorities(2, 0, 18, 80));
-    assert_eq!((lint.announced(), lint.percent(Priority::Critical)), (20, 10));
+    assert_eq!(
+        (lint.announced(), lint.percent(Priority::Critical)),
+        (20, 10)
+    );
 }

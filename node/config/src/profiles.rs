@@ -1,11 +1,13 @@
-//! The built-in device profiles. A profile is copied into the site file, where users can then edit it.
+//! The built-in device profiles. A profile is copied into the site file, where users can then edit
+//! it.
 
 use crate::{ConfigError, Finding};
 use labkeeper_model::ErrorCode;
 use labkeeper_model::site::Severity;
 use toml_edit::DocumentMut;
 
-/// A built-in profile. The first line of its text describes the instrument, and the second line states how the profile was tested.
+/// A built-in profile. The first line of its text describes the instrument, and the second line
+/// states how the profile was tested.
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
     /// The name by which devices refer to the profile.
@@ -45,27 +47,54 @@ impl Profile {
     }
 
     fn comment(self, line: usize) -> &'static str {
-        self.text.lines().nth(line).unwrap_or_default().trim_start_matches("# ")
+        self.text
+            .lines()
+            .nth(line)
+            .unwrap_or_default()
+            .trim_start_matches("# ")
     }
 
-    /// Returns the text of a site file with this profile appended. The file only has to be valid TOML, because its devices may already
-    /// refer to the missing profile.
+    /// Returns the text of a site file with this profile appended. The file only has to be valid
+    /// TOML, because its devices may already refer to the missing profile.
     ///
     /// # Errors
-    /// Fails if the file is not TOML, or if it already has a profile of this name, which a user may have edited.
+    /// Fails if the file is not TOML, or if it already has a profile of this name, which a user may
+    /// have edited.
     pub fn append_to(self, text: &str, file: &str) -> Result<String, ConfigError> {
         let parse = |text: &str| {
-            text.parse::<DocumentMut>().map_err(|error| ConfigError::unreadable(ErrorCode::SiteUnreadable, file, error.message()))
+            text.parse::<DocumentMut>().map_err(|error| {
+                ConfigError::unreadable(ErrorCode::SiteUnreadable, file, error.message())
+            })
         };
-        if parse(text)?.get("profiles").is_some_and(|profiles| profiles.get(self.name).is_some()) {
-            let (message, remedy) = ("already exists".to_owned(), "remove or rename it first to use the built-in profile".to_owned());
+        if parse(text)?
+            .get("profiles")
+            .is_some_and(|profiles| profiles.get(self.name).is_some())
+        {
+            let (message, remedy) = (
+                "already exists".to_owned(),
+                "remove or rename it first to use the built-in profile".to_owned(),
+            );
             let file = file.to_owned();
             let key = format!("profiles.{}", self.name);
-            let findings = vec![Finding { severity: Severity::Error, file, line: None, key, message, remedy }];
-            return Err(ConfigError { code: ErrorCode::SiteInvalid, findings });
+            let findings = vec![Finding {
+                severity: Severity::Error,
+                file,
+                line: None,
+                key,
+                message,
+                remedy,
+            }];
+            return Err(ConfigError {
+                code: ErrorCode::SiteInvalid,
+                findings,
+            });
         }
         let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
-        let added = format!("{}{newline}{newline}{}", text.trim_end(), self.text.replace('\n', newline));
+        let added = format!(
+            "{}{newline}{newline}{}",
+            text.trim_end(),
+            self.text.replace('\n', newline)
+        );
         parse(&added).map(|_| added)
     }
 }

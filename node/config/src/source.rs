@@ -1,7 +1,8 @@
 //! Reads a TOML file key by key, and collects all errors with their line numbers.
 //!
-//! serde would stop at the first error, but a user who edits a site with a thousand devices wants to see all errors at once. So each parser
-//! requests the keys that it knows and gets the valid values. Unknown keys, missing keys and invalid values are collected in one list.
+//! serde would stop at the first error, but a user who edits a site with a thousand devices wants
+//! to see all errors at once. So each parser requests the keys that it knows and gets the valid
+//! values. Unknown keys, missing keys and invalid values are collected in one list.
 //!
 //! ```text
 //! text -> TomlSource::parse -> Table::get/require/table/tables ... -> Table::finish -> TomlSource::into_findings
@@ -17,8 +18,8 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use toml::de::{DeTable, DeValue};
 
-/// The minimum Jaro-Winkler similarity (0 to 1) for a "did you mean" suggestion. It is high enough that `poll` is not suggested for `port`,
-/// and low enough that `adress` finds `address`.
+/// The minimum Jaro-Winkler similarity (0 to 1) for a "did you mean" suggestion. It is high enough
+/// that `poll` is not suggested for `port`, and low enough that `adress` finds `address`.
 const SIMILARITY_MIN: f64 = 0.85;
 
 /// A parsed TOML file and the findings recorded for it so far.
@@ -34,14 +35,16 @@ pub(super) struct TomlSource<'t> {
 }
 
 impl<'t> TomlSource<'t> {
-    /// Parses the text, and records syntax errors as findings. [`TomlSource::is_readable`] reports whether the result is usable.
+    /// Parses the text, and records syntax errors as findings. [`TomlSource::is_readable`] reports
+    /// whether the result is usable.
     pub(super) fn parse(file: &str, text: &'t str) -> Self {
         let (root, errors) = DeTable::parse_recoverable(text);
         let source = Self {
             file: file.to_owned(),
             line_breaks: text.match_indices('\n').map(|(offset, _)| offset).collect(),
             root: root.into_inner(),
-            // After a duplicate key, the tree is complete and the first value wins. After any other error, the tree is unreliable.
+            // After a duplicate key, the tree is complete and the first value wins. After any other
+            // error, the tree is unreliable.
             readable: errors.iter().all(|e| e.message() == "duplicate key"),
             findings: RefCell::default(),
             fallback_errors: RefCell::default(),
@@ -49,22 +52,35 @@ impl<'t> TomlSource<'t> {
         for error in errors {
             let span = error.span().unwrap_or(0..0);
             let (key, invalid) = match error.message() {
-                "duplicate key" => (text.get(span.clone()).unwrap_or(""), InvalidValue::new("appears twice", "keep one of them")),
-                message => ("", InvalidValue::new(format!("not TOML: {message}"), "correct the line")),
+                "duplicate key" => (
+                    text.get(span.clone()).unwrap_or(""),
+                    InvalidValue::new("appears twice", "keep one of them"),
+                ),
+                message => (
+                    "",
+                    InvalidValue::new(format!("not TOML: {message}"), "correct the line"),
+                ),
             };
             source.error(span.start, key, invalid);
         }
         source
     }
 
-    /// Returns whether the parsed tree is usable. If it is not, the findings contain the syntax errors.
+    /// Returns whether the parsed tree is usable. If it is not, the findings contain the syntax
+    /// errors.
     pub(super) const fn is_readable(&self) -> bool {
         self.readable
     }
 
     /// Returns the root table.
     pub(super) fn root(&self) -> Table<'_> {
-        Table { source: self, entries: &self.root, path: String::new(), offset: 0, known_keys: RefCell::default() }
+        Table {
+            source: self,
+            entries: &self.root,
+            path: String::new(),
+            offset: 0,
+            known_keys: RefCell::default(),
+        }
     }
 
     /// Returns the root table's entries, so that they can be modified before they are read.
@@ -79,13 +95,21 @@ impl<'t> TomlSource<'t> {
 
     /// Returns the keys of all errors recorded so far.
     pub(super) fn error_keys(&self) -> BTreeSet<String> {
-        self.findings.borrow().iter().filter(|finding| finding.is_error()).map(|finding| finding.key.clone()).collect()
+        self.findings
+            .borrow()
+            .iter()
+            .filter(|finding| finding.is_error())
+            .map(|finding| finding.key.clone())
+            .collect()
     }
 
     /// Returns all findings, in line order.
     pub(super) fn into_findings(self) -> Vec<Finding> {
         if !self.has_errors() {
-            self.fallback_errors.take().into_iter().for_each(|(offset, key, invalid)| self.error(offset, &key, invalid));
+            self.fallback_errors
+                .take()
+                .into_iter()
+                .for_each(|(offset, key, invalid)| self.error(offset, &key, invalid));
         }
         let mut findings = self.findings.into_inner();
         findings.sort_by_key(|finding| finding.line);
@@ -97,18 +121,33 @@ impl<'t> TomlSource<'t> {
         self.add(Severity::Error, Some(self.line(offset)), key, invalid);
     }
 
-    /// Records a finding at the line of a key, or at the line of the nearest enclosing table if the key is missing.
+    /// Records a finding at the line of a key, or at the line of the nearest enclosing table if the
+    /// key is missing.
     pub(super) fn add_at_path(&self, severity: Severity, path: &[String], invalid: InvalidValue) {
-        self.add(severity, Some(self.line(self.locate(path))), &path.join("."), invalid);
+        self.add(
+            severity,
+            Some(self.line(self.locate(path))),
+            &path.join("."),
+            invalid,
+        );
     }
 
     fn add(&self, severity: Severity, line: Option<usize>, key: &str, invalid: InvalidValue) {
         let InvalidValue { message, remedy } = invalid;
-        self.findings.borrow_mut().push(Finding { severity, file: self.file.clone(), line, key: key.to_owned(), message, remedy });
+        self.findings.borrow_mut().push(Finding {
+            severity,
+            file: self.file.clone(),
+            line,
+            key: key.to_owned(),
+            message,
+            remedy,
+        });
     }
 
     fn line(&self, offset: usize) -> usize {
-        self.line_breaks.partition_point(|line_break| *line_break < offset) + 1
+        self.line_breaks
+            .partition_point(|line_break| *line_break < offset)
+            + 1
     }
 
     /// Returns the byte offset of the longest prefix of `path` that exists in the file.
@@ -119,7 +158,11 @@ impl<'t> TomlSource<'t> {
             let next = match current {
                 None => entry(&self.root, key),
                 Some(DeValue::Table(table)) => entry(table, key),
-                Some(DeValue::Array(array)) => key.parse().ok().and_then(|i: usize| array.get(i)).map(|v| (v.span().start, v.get_ref())),
+                Some(DeValue::Array(array)) => key
+                    .parse()
+                    .ok()
+                    .and_then(|i: usize| array.get(i))
+                    .map(|v| (v.span().start, v.get_ref())),
                 Some(_) => None,
             };
             let Some((start, value)) = next else { break };
@@ -131,10 +174,13 @@ impl<'t> TomlSource<'t> {
 
 /// Returns the byte offset of a key, and its value.
 fn entry<'a>(table: &'a DeTable<'a>, key: &str) -> Option<(usize, &'a DeValue<'a>)> {
-    table.get_key_value(key).map(|(k, v)| (k.span().start, v.get_ref()))
+    table
+        .get_key_value(key)
+        .map(|(k, v)| (k.span().start, v.get_ref()))
 }
 
-/// One table of the file. It tracks which keys have been requested, in order to detect unknown keys.
+/// One table of the file. It tracks which keys have been requested, in order to detect unknown
+/// keys.
 pub(super) struct Table<'s> {
     source: &'s TomlSource<'s>,
     entries: &'s DeTable<'s>,
@@ -146,14 +192,20 @@ pub(super) struct Table<'s> {
 }
 
 impl<'s> Table<'s> {
-    /// Parses an optional key. Returns `None` if it is missing or invalid, and records an error if it is invalid.
-    pub(super) fn get<T>(&self, key: &'static str, parser: impl Fn(&DeValue<'_>) -> Result<T, InvalidValue>) -> Option<T> {
+    /// Parses an optional key. Returns `None` if it is missing or invalid, and records an error if
+    /// it is invalid.
+    pub(super) fn get<T>(
+        &self,
+        key: &'static str,
+        parser: impl Fn(&DeValue<'_>) -> Result<T, InvalidValue>,
+    ) -> Option<T> {
         self.known_keys.borrow_mut().push(key);
         let value = self.entries.get(key)?;
         match parser(value.get_ref()) {
             Ok(parsed) => Some(parsed),
             Err(invalid) => {
-                self.source.error(value.span().start, &self.key(key), invalid);
+                self.source
+                    .error(value.span().start, &self.key(key), invalid);
                 None
             }
         }
@@ -168,7 +220,11 @@ impl<'s> Table<'s> {
     ) -> Option<T> {
         let found = self.get(key, parser);
         if found.is_none() && !self.has(key) {
-            self.source.error(self.offset, &self.key(key), InvalidValue::new("is missing", format!("add {key} = {example}")));
+            self.source.error(
+                self.offset,
+                &self.key(key),
+                InvalidValue::new("is missing", format!("add {key} = {example}")),
+            );
         }
         found
     }
@@ -182,23 +238,35 @@ impl<'s> Table<'s> {
         self.child(offset, self.key(key), value)
     }
 
-    /// Parses the table under a key with `read`, if there is one. Reports the keys that `read` does not request as unknown.
-    pub(super) fn read_table<T>(&self, key: &'static str, read: impl FnOnce(&Table<'s>) -> Option<T>) -> Option<T> {
+    /// Parses the table under a key with `read`, if there is one. Reports the keys that `read` does
+    /// not request as unknown.
+    pub(super) fn read_table<T>(
+        &self,
+        key: &'static str,
+        read: impl FnOnce(&Table<'s>) -> Option<T>,
+    ) -> Option<T> {
         let table = self.table(key)?;
         let read = read(&table);
         table.finish();
         read
     }
 
-    /// Returns the table under a key. A value of another type is not reported here, but by the parser that reads the key.
+    /// Returns the table under a key. A value of another type is not reported here, but by the
+    /// parser that reads the key.
     pub(super) fn peek(&self, key: &str) -> Option<Table<'s>> {
-        let (name, value) = self.entries.get_key_value(key).filter(|(_, value)| value.get_ref().is_table())?;
+        let (name, value) = self
+            .entries
+            .get_key_value(key)
+            .filter(|(_, value)| value.get_ref().is_table())?;
         self.child(name.span().start, self.key(key), value.get_ref())
     }
 
     /// Returns all child tables, like [`Table::peek`].
     pub(super) fn peek_all(&self) -> Vec<(&'s str, Table<'s>)> {
-        self.entries.keys().filter_map(|key| Some((key.get_ref().as_ref(), self.peek(key.get_ref())?))).collect()
+        self.entries
+            .keys()
+            .filter_map(|key| Some((key.get_ref().as_ref(), self.peek(key.get_ref())?)))
+            .collect()
     }
 
     /// Returns the number of keys in the table.
@@ -213,13 +281,23 @@ impl<'s> Table<'s> {
 
     /// Returns the tables under a key, each with its user-defined name.
     pub(super) fn tables(&self, key: &'static str) -> Vec<(Name, Table<'s>)> {
-        let Some(parent) = self.table(key) else { return vec![] };
+        let Some(parent) = self.table(key) else {
+            return vec![];
+        };
         let mut found = vec![];
         for (name, value) in parent.entries {
             let path = parent.key(name.get_ref());
             match Name::new(name.get_ref()) {
-                Ok(valid_name) => found.extend(parent.child(name.span().start, path, value.get_ref()).map(|table| (valid_name, table))),
-                Err(reason) => self.source.error(name.span().start, &path, InvalidValue::new(reason.to_string(), "rename it")),
+                Ok(valid_name) => found.extend(
+                    parent
+                        .child(name.span().start, path, value.get_ref())
+                        .map(|table| (valid_name, table)),
+                ),
+                Err(reason) => self.source.error(
+                    name.span().start,
+                    &path,
+                    InvalidValue::new(reason.to_string(), "rename it"),
+                ),
             }
         }
         found
@@ -232,12 +310,20 @@ impl<'s> Table<'s> {
             None => vec![],
             Some((_, DeValue::Array(list))) => {
                 let item = |(i, v): (usize, &'s toml::Spanned<DeValue<'s>>)| {
-                    self.child(v.span().start, format!("{}.{i}", self.key(key)), v.get_ref())
+                    self.child(
+                        v.span().start,
+                        format!("{}.{i}", self.key(key)),
+                        v.get_ref(),
+                    )
                 };
                 list.iter().enumerate().filter_map(item).collect()
             }
             Some((offset, other)) => {
-                self.source.error(offset, &self.key(key), InvalidValue::wrong_type("a list of tables", other));
+                self.source.error(
+                    offset,
+                    &self.key(key),
+                    InvalidValue::wrong_type("a list of tables", other),
+                );
                 vec![]
             }
         }
@@ -262,7 +348,10 @@ impl<'s> Table<'s> {
     /// Like [`Table::error`], but the error is reported only if the file has no other error.
     pub(super) fn fallback_error(&self, key: &str, invalid: InvalidValue) {
         let offset = entry(self.entries, key).map_or(self.offset, |(offset, _)| offset);
-        self.source.fallback_errors.borrow_mut().push((offset, self.key(key), invalid));
+        self.source
+            .fallback_errors
+            .borrow_mut()
+            .push((offset, self.key(key), invalid));
     }
 
     /// Reports each key that was never requested as unknown.
@@ -281,16 +370,27 @@ impl<'s> Table<'s> {
 
     fn child(&self, offset: usize, path: String, value: &'s DeValue<'s>) -> Option<Table<'s>> {
         match value {
-            DeValue::Table(entries) => Some(Table { source: self.source, entries, path, offset, known_keys: RefCell::default() }),
+            DeValue::Table(entries) => Some(Table {
+                source: self.source,
+                entries,
+                path,
+                offset,
+                known_keys: RefCell::default(),
+            }),
             other => {
-                self.source.error(offset, &path, InvalidValue::wrong_type("a table", other));
+                self.source
+                    .error(offset, &path, InvalidValue::wrong_type("a table", other));
                 None
             }
         }
     }
 
     fn key(&self, key: &str) -> String {
-        if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
+        if self.path.is_empty() {
+            key.to_owned()
+        } else {
+            format!("{}.{key}", self.path)
+        }
     }
 }
 
@@ -305,7 +405,11 @@ pub(super) fn unknown_key_remedy(unknown: &str, known: &[&'static str]) -> Strin
 /// Returns the known name that is most similar to `unknown`, if it is similar enough to suggest.
 pub(super) fn closest_match(unknown: &str, known: &[&'static str]) -> Option<&'static str> {
     let similarity = |key: &str| strsim::jaro_winkler(unknown, key);
-    known.iter().copied().max_by(|a, b| similarity(a).total_cmp(&similarity(b))).filter(|closest| similarity(closest) >= SIMILARITY_MIN)
+    known
+        .iter()
+        .copied()
+        .max_by(|a, b| similarity(a).total_cmp(&similarity(b)))
+        .filter(|closest| similarity(closest) >= SIMILARITY_MIN)
 }
 
 #[cfg(test)]
@@ -314,7 +418,11 @@ mod tests {
     use crate::values;
 
     fn lines(source: TomlSource<'_>) -> Vec<String> {
-        source.into_findings().iter().map(ToString::to_string).collect()
+        source
+            .into_findings()
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     #[test]
@@ -339,13 +447,19 @@ mod tests {
     fn duplicate_key_is_recoverable_but_syntax_error_is_not() {
         let twice = TomlSource::parse("f.toml", "a = 1\na = 2\n");
         assert!(twice.is_readable());
-        assert_eq!(lines(twice), ["f.toml:2: a: appears twice; keep one of them"]);
+        assert_eq!(
+            lines(twice),
+            ["f.toml:2: a: appears twice; keep one of them"]
+        );
         assert!(!TomlSource::parse("f.toml", "a = \n").is_readable());
     }
 
     #[test]
     fn locate_finds_the_longest_existing_prefix_of_a_path() {
-        let source = TomlSource::parse("f.toml", "[d.x]\nalarms = [\n  { limit = 1 },\n  { limit = 2 },\n]\n");
+        let source = TomlSource::parse(
+            "f.toml",
+            "[d.x]\nalarms = [\n  { limit = 1 },\n  { limit = 2 },\n]\n",
+        );
         let path = |text: &str| -> Vec<String> { text.split('.').map(str::to_owned).collect() };
         assert_eq!(source.line(source.locate(&path("d.x.alarms.1.limit"))), 4);
         assert_eq!(source.line(source.locate(&path("d.x.alarms.7.limit"))), 2);

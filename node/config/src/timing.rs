@@ -13,15 +13,17 @@
 //!                                                                          |- guard -|   at least write_timeout + stall
 //! ```
 //!
-//! Followers detect a leader crash within `election_max`. Each then waits a random time of up to `election_max` before it requests votes.
-//! The votes and the first entry take less than a heartbeat on any network that suits the heartbeat interval.
+//! Followers detect a leader crash within `election_max`. Each then waits a random time of up to
+//! `election_max` before it requests votes. The votes and the first entry take less than a
+//! heartbeat on any network that suits the heartbeat interval.
 //!
-//! The default lease does not cover two cases. First, a split vote costs another election round. Segments then change owners safely, with
-//! no other effect. Second, a leader that can send but not receive goes undetected until it stops sending. It stops `election_max` after
-//! the last response that it received.
+//! The default lease does not cover two cases. First, a split vote costs another election round.
+//! Segments then change owners safely, with no other effect. Second, a leader that can send but not
+//! receive goes undetected until it stops sending. It stops `election_max` after the last response
+//! that it received.
 //!
-//! Inconsistent values are rejected at startup, with the numbers in the message. Otherwise the cluster would appear to work until its first
-//! fault.
+//! Inconsistent values are rejected at startup, with the numbers in the message. Otherwise the
+//! cluster would appear to work until its first fault.
 
 use super::source::Table;
 use super::values::{self, InvalidValue};
@@ -44,25 +46,34 @@ pub struct Timing {
     pub lease: Duration,
     /// How long the other nodes wait after a lease has expired before they take over.
     pub guard: Duration,
-    /// The longest time between sending a write and its effect on the device. It is also called `T_io`.
+    /// The longest time between sending a write and its effect on the device. It is also called
+    /// `T_io`.
     pub write_timeout: Duration,
-    /// The longest pause of the process between checking its clock and sending a write. It is also called `S`.
+    /// The longest pause of the process between checking its clock and sending a write. It is also
+    /// called `S`.
     pub stall: Duration,
     /// The maximum clock drift, in parts per million.
     pub drift_ppm: u32,
 }
 
 impl Default for Timing {
-    /// The 60 ms heartbeat equals thirty round trips on a lab network, or six `fdatasync` calls on a slow disk. The other values follow
-    /// from the constraints in the module documentation:
+    /// The 60 ms heartbeat equals thirty round trips on a lab network, or six `fdatasync` calls on
+    /// a slow disk. The other values follow from the constraints in the module documentation:
     ///
-    /// - `election_min` is 3 x 60 ms = 180 ms, rounded up to 200 ms. `election_max` adds another 200 ms for randomization.
-    /// - The longest election, 2 x 400 ms + 60 ms = 860 ms, fits into 1.5 s - 2 x 300 ms = 900 ms. That leaves 40 ms for the disk.
+    /// - `election_min` is 3 x 60 ms = 180 ms, rounded up to 200 ms. `election_max` adds another
+    ///   200 ms for randomization.
+    /// - The longest election, 2 x 400 ms + 60 ms = 860 ms, fits into 1.5 s - 2 x 300 ms = 900 ms.
+    ///   That leaves 40 ms for the disk.
     ///
     /// [`LeaseTerms`] explains the defaults of the lease.
     fn default() -> Self {
         let ms = Duration::from_millis;
-        let LeaseTerms { renew, lease, guard, drift_ppm } = LeaseTerms::default();
+        let LeaseTerms {
+            renew,
+            lease,
+            guard,
+            drift_ppm,
+        } = LeaseTerms::default();
         Self {
             heartbeat: ms(60),
             election_min: ms(200),
@@ -77,20 +88,26 @@ impl Default for Timing {
     }
 }
 
-/// The shortest heartbeat interval. With five nodes, 10 ms means 400 small messages per second at the leader. One `fdatasync` on a slow
-/// disk also takes 10 ms.
+/// The shortest heartbeat interval. With five nodes, 10 ms means 400 small messages per second at
+/// the leader. One `fdatasync` on a slow disk also takes 10 ms.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
-/// The shortest renewal interval. Five nodes that renew every 50 ms add 100 log entries per second, a tenth of what a slow disk can commit.
+/// The shortest renewal interval. Five nodes that renew every 50 ms add 100 log entries per second,
+/// a tenth of what a slow disk can commit.
 const RENEW_MIN: Duration = Duration::from_millis(50);
 /// The shortest `write_timeout` or `stall`. It equals one time slice of a busy scheduler.
 const STALL_MIN: Duration = Duration::from_millis(10);
-/// The smallest drift bound. Time synchronization slews a clock by up to 500 ppm, and the crystal adds another 100 ppm.
+/// The smallest drift bound. Time synchronization slews a clock by up to 500 ppm, and the crystal
+/// adds another 100 ppm.
 const DRIFT_PPM_MIN: u32 = 1_000;
 
 /// A violated constraint: the key to change, and the reason.
 type TimingConflict = (&'static str, InvalidValue);
 
-fn conflict(key: &'static str, message: String, remedy: impl Into<String>) -> Result<(), TimingConflict> {
+fn conflict(
+    key: &'static str,
+    message: String,
+    remedy: impl Into<String>,
+) -> Result<(), TimingConflict> {
     Err((key, InvalidValue::new(message, remedy)))
 }
 
@@ -102,7 +119,9 @@ impl Timing {
         let time = |key, default| table.get(key, values::duration).unwrap_or(default);
         let election = table.get("election_timeout", values::list(values::duration));
         let drift_range = i64::from(DRIFT_PPM_MIN)..=i64::from(LeaseTerms::DRIFT_PPM_MAX);
-        let drift_ppm = table.get("drift_ppm", values::integer_in(drift_range)).and_then(|ppm| u32::try_from(ppm).ok());
+        let drift_ppm = table
+            .get("drift_ppm", values::integer_in(drift_range))
+            .and_then(|ppm| u32::try_from(ppm).ok());
         let timing = Self {
             heartbeat: time("heartbeat", default.heartbeat),
             renew: time("renew", default.renew),
@@ -115,10 +134,17 @@ impl Timing {
         };
         let timing = match election.as_deref() {
             None => timing,
-            Some([min, max]) => Self { election_min: *min, election_max: *max, ..timing },
+            Some([min, max]) => Self {
+                election_min: *min,
+                election_max: *max,
+                ..timing
+            },
             Some(other) => {
                 let message = format!("takes two durations, not {}", other.len());
-                table.error("election_timeout", InvalidValue::new(message, "write it like [\"200ms\", \"400ms\"]"));
+                table.error(
+                    "election_timeout",
+                    InvalidValue::new(message, "write it like [\"200ms\", \"400ms\"]"),
+                );
                 return default;
             }
         };
@@ -131,13 +157,21 @@ impl Timing {
     /// Returns the lease terms of this node's sessions.
     #[must_use]
     pub const fn terms(&self) -> LeaseTerms {
-        LeaseTerms { renew: self.renew, lease: self.lease, guard: self.guard, drift_ppm: self.drift_ppm }
+        LeaseTerms {
+            renew: self.renew,
+            lease: self.lease,
+            guard: self.guard,
+            drift_ppm: self.drift_ppm,
+        }
     }
 
-    /// Returns the longest time from a leader crash to the new leader's first entry, assuming no split vote.
+    /// Returns the longest time from a leader crash to the new leader's first entry, assuming no
+    /// split vote.
     #[must_use]
     pub const fn longest_election(&self) -> Duration {
-        self.election_max.saturating_mul(2).saturating_add(self.heartbeat)
+        self.election_max
+            .saturating_mul(2)
+            .saturating_add(self.heartbeat)
     }
 
     /// Returns the lease time that remains when one renewal is in flight and the next is lost.
@@ -146,7 +180,8 @@ impl Timing {
         self.lease.saturating_sub(self.renew.saturating_mul(2))
     }
 
-    /// Returns a warning if the lease does not cover an election plus a disk sync that takes `sync`.
+    /// Returns a warning if the lease does not cover an election plus a disk sync that takes
+    /// `sync`.
     #[must_use]
     pub fn slow_disk_warning(&self, sync: Duration) -> Option<String> {
         let needed = self.longest_election().saturating_add(sync);
@@ -169,10 +204,23 @@ impl Timing {
     }
 
     fn check_election(&self) -> Result<(), TimingConflict> {
-        let Self { heartbeat, election_min, election_max, .. } = *self;
+        let Self {
+            heartbeat,
+            election_min,
+            election_max,
+            ..
+        } = *self;
         if heartbeat < HEARTBEAT_MIN {
-            let message = format!("{} is shorter than {}", show(heartbeat), show(HEARTBEAT_MIN));
-            return conflict("heartbeat", message, "choose a longer one; the default is \"60ms\"");
+            let message = format!(
+                "{} is shorter than {}",
+                show(heartbeat),
+                show(HEARTBEAT_MIN)
+            );
+            return conflict(
+                "heartbeat",
+                message,
+                "choose a longer one; the default is \"60ms\"",
+            );
         }
         let three_heartbeats = heartbeat.saturating_mul(3);
         if election_min < three_heartbeats {
@@ -184,7 +232,10 @@ impl Timing {
             return conflict(
                 "election_timeout",
                 message,
-                format!("raise the minimum to {} or more, or shorten heartbeat", show(three_heartbeats)),
+                format!(
+                    "raise the minimum to {} or more, or shorten heartbeat",
+                    show(three_heartbeats)
+                ),
             );
         }
         let election_max_floor = election_min.saturating_add(heartbeat);
@@ -195,17 +246,30 @@ impl Timing {
                 show(heartbeat),
                 show(election_max_floor)
             );
-            return conflict("election_timeout", message, format!("raise the maximum to {} or more", show(election_max_floor)));
+            return conflict(
+                "election_timeout",
+                message,
+                format!("raise the maximum to {} or more", show(election_max_floor)),
+            );
         }
         Ok(())
     }
 
     fn check_guard(&self) -> Result<(), TimingConflict> {
-        let Self { guard, write_timeout, stall, .. } = *self;
+        let Self {
+            guard,
+            write_timeout,
+            stall,
+            ..
+        } = *self;
         for (key, time) in [("write_timeout", write_timeout), ("stall", stall)] {
             if time < STALL_MIN {
                 let message = format!("{} is shorter than {}", show(time), show(STALL_MIN));
-                return conflict(key, message, "choose a longer one; the default is \"200ms\"");
+                return conflict(
+                    key,
+                    message,
+                    "choose a longer one; the default is \"200ms\"",
+                );
             }
         }
         let guard_min = write_timeout.saturating_add(stall);
@@ -217,24 +281,55 @@ impl Timing {
                 show(stall),
                 show(guard_min)
             );
-            return conflict("guard", message, format!("raise it to {} or more", show(guard_min)));
+            return conflict(
+                "guard",
+                message,
+                format!("raise it to {} or more", show(guard_min)),
+            );
         }
         if guard > LeaseTerms::TIME_MAX {
-            let message = format!("{} is longer than {}", show(guard), show(LeaseTerms::TIME_MAX));
-            return conflict("guard", message, "choose a shorter one; the default is \"400ms\"");
+            let message = format!(
+                "{} is longer than {}",
+                show(guard),
+                show(LeaseTerms::TIME_MAX)
+            );
+            return conflict(
+                "guard",
+                message,
+                "choose a shorter one; the default is \"400ms\"",
+            );
         }
         Ok(())
     }
 
     fn check_lease(&self) -> Result<(), TimingConflict> {
-        let Self { heartbeat, election_max, renew, lease, write_timeout, .. } = *self;
+        let Self {
+            heartbeat,
+            election_max,
+            renew,
+            lease,
+            write_timeout,
+            ..
+        } = *self;
         if renew < RENEW_MIN {
             let message = format!("{} is shorter than {}", show(renew), show(RENEW_MIN));
-            return conflict("renew", message, "choose a longer one; the default is \"300ms\"");
+            return conflict(
+                "renew",
+                message,
+                "choose a longer one; the default is \"300ms\"",
+            );
         }
         if lease > LeaseTerms::TIME_MAX {
-            let message = format!("{} is longer than {}", show(lease), show(LeaseTerms::TIME_MAX));
-            return conflict("lease", message, "choose a shorter one; the default is \"1.5s\"");
+            let message = format!(
+                "{} is longer than {}",
+                show(lease),
+                show(LeaseTerms::TIME_MAX)
+            );
+            return conflict(
+                "lease",
+                message,
+                "choose a shorter one; the default is \"1.5s\"",
+            );
         }
         let two_renewals = renew.saturating_mul(2);
         let election = self.longest_election();
@@ -249,7 +344,14 @@ impl Timing {
                 show(heartbeat),
                 show(needed)
             );
-            return conflict("lease", message, format!("raise it to {} or more, or shorten renew or election_timeout", show(needed)));
+            return conflict(
+                "lease",
+                message,
+                format!(
+                    "raise it to {} or more, or shorten renew or election_timeout",
+                    show(needed)
+                ),
+            );
         }
         let reserved = two_renewals.saturating_add(write_timeout);
         if lease <= reserved {
@@ -259,7 +361,11 @@ impl Timing {
                 show(reserved),
                 show(lease)
             );
-            return conflict("write_timeout", message, "shorten it, or lengthen the lease");
+            return conflict(
+                "write_timeout",
+                message,
+                "shorten it, or lengthen the lease",
+            );
         }
         Ok(())
     }

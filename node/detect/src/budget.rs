@@ -1,13 +1,17 @@
-//! The rate limit for reports about one alarm: a small burst, and less than one per minute in the long run.
+//! The rate limit for reports about one alarm: a small burst, and less than one per minute in the
+//! long run.
 //!
-//! It is a token bucket that holds [`REPORT_BURST`] reports and gains one every [`REPORT_INTERVAL`]. So any hour has at most 7 + 3600 / 68
-//! = 59 reports about an alarm, however its tag behaves. A replicated alarm journal with one row per report gets no more than sixty rows.
+//! It is a token bucket that holds [`REPORT_BURST`] reports and gains one every
+//! [`REPORT_INTERVAL`]. So any hour has at most 7 + 3600 / 68 = 59 reports about an alarm, however
+//! its tag behaves. A replicated alarm journal with one row per report gets no more than sixty
+//! rows.
 
 use labkeeper_model::Moment;
 use std::time::Duration;
 
-/// The maximum number of reports in a burst. Six reports cover a condition that becomes active and clears three times, which counts as
-/// chattering if it happens within a minute. The seventh is reserved to report the chattering.
+/// The maximum number of reports in a burst. Six reports cover a condition that becomes active and
+/// clears three times, which counts as chattering if it happens within a minute. The seventh is
+/// reserved to report the chattering.
 pub const REPORT_BURST: u32 = 7;
 /// The time in which the budget grows by one report.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(68);
@@ -40,7 +44,14 @@ mod tests {
     fn budget_allows_a_burst_of_seven_and_then_one_per_interval() {
         let mut budget = Budget::default();
         let start = Moment(1_000_000_000_000);
-        let sent = (0..20).filter(|_| budget.allows(1, 0, start).then(|| budget.spend(start)).is_some()).count();
+        let sent = (0..20)
+            .filter(|_| {
+                budget
+                    .allows(1, 0, start)
+                    .then(|| budget.spend(start))
+                    .is_some()
+            })
+            .count();
         assert_eq!(sent, 7);
         assert!(!budget.allows(1, 0, start.saturating_add(Duration::from_secs(67))));
         assert!(budget.allows(1, 0, start.saturating_add(REPORT_INTERVAL)));
@@ -58,7 +69,11 @@ mod tests {
                 sent.push(s);
             }
         }
-        let count_in_hour = |from: u64| sent.iter().filter(|at| (from..=from + 3600).contains(*at)).count();
+        let count_in_hour = |from: u64| {
+            sent.iter()
+                .filter(|at| (from..=from + 3600).contains(*at))
+                .count()
+        };
         let max_per_hour = sent.iter().map(|from| count_in_hour(*from)).max();
         assert_eq!(max_per_hour, Some(59));
     }

@@ -1,9 +1,11 @@
-//! Delays a finding until it has lasted, so that a passing state neither raises nor clears a default alarm.
+//! Delays a finding until it has lasted, so that a passing state neither raises nor clears a
+//! default alarm.
 
 use labkeeper_model::Moment;
 use std::time::Duration;
 
-/// How long a fault must be absent before it counts as ended. It spans several checks, so that a value near its tolerance does not chatter.
+/// How long a fault must be absent before it counts as ended. It spans several checks, so that a
+/// value near its tolerance does not chatter.
 const CLEAR_AFTER: Duration = Duration::from_secs(2);
 
 /// The state of one finding.
@@ -14,9 +16,19 @@ pub struct Debounce {
 }
 
 impl Debounce {
-    /// Takes whether the fault is present, or `None` if that is unknown. Returns the last finding that has lasted, if any has.
-    pub fn update(&mut self, is_present: Option<bool>, raise_after: Duration, now: Moment) -> Option<bool> {
-        self.latest = is_present.map(|is_present| self.latest.filter(|(before, _)| *before == is_present).unwrap_or((is_present, now)));
+    /// Takes whether the fault is present, or `None` if that is unknown. Returns the last finding
+    /// that has lasted, if any has.
+    pub fn update(
+        &mut self,
+        is_present: Option<bool>,
+        raise_after: Duration,
+        now: Moment,
+    ) -> Option<bool> {
+        self.latest = is_present.map(|is_present| {
+            self.latest
+                .filter(|(before, _)| *before == is_present)
+                .unwrap_or((is_present, now))
+        });
         if let Some((is_present, since)) = self.latest
             && now.saturating_since(since) >= if is_present { raise_after } else { CLEAR_AFTER }
         {
@@ -34,8 +46,11 @@ mod tests {
     fn debounced(findings: &str) -> String {
         let mut debounce = Debounce::default();
         let update = |(second, finding): (u64, char)| {
-            let settled =
-                debounce.update((finding != '?').then_some(finding == 'x'), Duration::from_secs(3), Moment(second * 1_000_000_000));
+            let settled = debounce.update(
+                (finding != '?').then_some(finding == 'x'),
+                Duration::from_secs(3),
+                Moment(second * 1_000_000_000),
+            );
             settled.map_or('?', |is_present| if is_present { 'x' } else { '.' })
         };
         (0..).zip(findings.chars()).map(update).collect()

@@ -1,4 +1,5 @@
-//! The detector of one tag alarm. Combines its evaluator, the freshness of its input, and its report queue.
+//! The detector of one tag alarm. Combines its evaluator, the freshness of its input, and its
+//! report queue.
 
 use crate::AlarmReport;
 use crate::condition::{ConditionLevel, RecordedCondition};
@@ -27,7 +28,8 @@ pub struct Detector {
 }
 
 impl Detector {
-    /// Creates the detector for the alarm `spec` of a device's tag. It continues from the recorded condition.
+    /// Creates the detector for the alarm `spec` of a device's tag. It continues from the recorded
+    /// condition.
     #[must_use]
     pub fn new(
         (device_name, device): (&Name, &DeviceSpec),
@@ -44,21 +46,34 @@ impl Detector {
             _ => None,
         };
         let verify = device.tags.get(tag).and_then(|tag| tag.verify.as_ref());
-        let readback = verify.filter(|_| matches!(spec.kind, AlarmKind::Discrepancy { .. })).map(|verify| &verify.readback);
+        let readback = verify
+            .filter(|_| matches!(spec.kind, AlarmKind::Discrepancy { .. }))
+            .map(|verify| &verify.readback);
         let path = |tag: &Name| TagPath::new(&device.segment, device_name, tag);
-        let poll = device.tags.get(readback.unwrap_or(tag)).map_or(device.poll, |source| device.poll_interval(source));
+        let poll = device
+            .tags
+            .get(readback.unwrap_or(tag))
+            .map_or(device.poll, |source| device.poll_interval(source));
         Self {
             tag: path(tag),
             source: path(readback.unwrap_or(tag)),
-            is_on_request: device.tags.get(readback.unwrap_or(tag)).is_some_and(|source| source.on_request),
+            is_on_request: device
+                .tags
+                .get(readback.unwrap_or(tag))
+                .is_some_and(|source| source.on_request),
             evaluator: AlarmEvaluator::new(spec, recorded.level, condition),
             freshness: FreshnessTracker::new(stale_timeout(poll), now.moment),
-            suppression: Suppression::new(spec.suppress_when.as_deref().and_then(parse), stale_timeout(device.poll), now.moment),
+            suppression: Suppression::new(
+                spec.suppress_when.as_deref().and_then(parse),
+                stale_timeout(device.poll),
+                now.moment,
+            ),
             reports: ReportQueue::new(recorded),
         }
     }
 
-    /// Returns the tags whose readings the detector needs: the evaluated tag, and the tags in its expression.
+    /// Returns the tags whose readings the detector needs: the evaluated tag, and the tags in its
+    /// expression.
     #[must_use]
     pub fn sources(&self) -> Vec<TagPath> {
         let mut sources = vec![self.source.clone()];
@@ -72,10 +87,18 @@ impl Detector {
 
     /// Returns the alarm's own tag, if the alarm compares it with another one.
     pub(crate) const fn compared_tag(&self) -> Option<&TagPath> {
-        if matches!(self.evaluator, AlarmEvaluator::Deviation { from: Some(_), .. }) { Some(&self.source) } else { None }
+        if matches!(
+            self.evaluator,
+            AlarmEvaluator::Deviation { from: Some(_), .. }
+        ) {
+            Some(&self.source)
+        } else {
+            None
+        }
     }
 
-    /// Returns whether the condition combines several tags. It is then evaluated by [`Detector::handle_replayed`] alone.
+    /// Returns whether the condition combines several tags. It is then evaluated by
+    /// [`Detector::handle_replayed`] alone.
     pub(crate) const fn is_combined(&self) -> bool {
         self.evaluator.is_expression() || self.compared_tag().is_some()
     }
@@ -85,7 +108,14 @@ impl Detector {
         if let Some((sample, at)) = self.compared_tag().and_then(|tag| inputs.replay.last(tag))
             && now.moment.saturating_since(*at) <= self.freshness.timeout()
         {
-            self.handle_sample(&Sample { time: now.time, ..sample.clone() }, now, inputs);
+            self.handle_sample(
+                &Sample {
+                    time: now.time,
+                    ..sample.clone()
+                },
+                now,
+                inputs,
+            );
         }
         self.handle_time(now, inputs);
     }
@@ -100,38 +130,66 @@ impl Detector {
         self.freshness.skip_takeover_grace();
     }
 
-    /// Sets the tag's last known value from before this detector started, so that a change since then is detected.
+    /// Sets the tag's last known value from before this detector started, so that a change since
+    /// then is detected.
     pub fn handle_last_known(&mut self, value: Value) {
         self.evaluator.set_last_value(value);
     }
 
     /// Handles a reading of one of [`Detector::sources`].
     pub fn handle_sample(&mut self, sample: &Sample, now: Now, inputs: &dyn Inputs) {
-        let at = Now { time: sample.time, ..now };
+        let at = Now {
+            time: sample.time,
+            ..now
+        };
         if self.evaluator.is_expression() {
             return self.handle_time(at, inputs);
         }
         if matches!(self.freshness.state(now.moment), Freshness::Bad(_)) {
             self.evaluator.reset_after_gap();
         }
-        let is_live = !matches!(sample.quality, Quality::Uncertain(UncertainReason::Stale | UncertainReason::Source));
+        let is_live = !matches!(
+            sample.quality,
+            Quality::Uncertain(UncertainReason::Stale | UncertainReason::Source)
+        );
         let finding = match (&sample.quality, &sample.value) {
             (Quality::Bad(_), _) => Finding::Unusable(sample.quality.to_string()),
-            (_, Some(value)) => self.evaluator.evaluate(&self.tag, value, now.moment, inputs),
+            (_, Some(value)) => self
+                .evaluator
+                .evaluate(&self.tag, value, now.moment, inputs),
             (_, None) => Finding::Unusable("it has no value".into()),
         };
-        // A value that is not live can raise the alarm, but it cannot show that the condition is absent.
-        let is_usable = is_live || matches!(finding, Finding::Level(ConditionLevel::Active(_)) | Finding::Changed);
-        self.apply_finding(if is_usable { finding } else { Finding::Unusable(sample.quality.to_string()) }, sample.value.as_ref(), at);
+        // A value that is not live can raise the alarm, but it cannot show that the condition is
+        // absent.
+        let is_usable = is_live
+            || matches!(
+                finding,
+                Finding::Level(ConditionLevel::Active(_)) | Finding::Changed
+            );
+        self.apply_finding(
+            if is_usable {
+                finding
+            } else {
+                Finding::Unusable(sample.quality.to_string())
+            },
+            sample.value.as_ref(),
+            at,
+        );
         self.queue_reports(at);
     }
 
     /// Updates the time-based conditions, the suppression and the freshness. Call it periodically.
     pub fn handle_time(&mut self, now: Now, inputs: &dyn Inputs) {
-        if let Some(finding) = self.evaluator.evaluate_without_reading(self.freshness.age(now.moment), inputs) {
-            // A stale alarm is raised by elapsed time and not by a reading, so this finding must not count as a fresh input.
+        if let Some(finding) = self
+            .evaluator
+            .evaluate_without_reading(self.freshness.age(now.moment), inputs)
+        {
+            // A stale alarm is raised by elapsed time and not by a reading, so this finding must
+            // not count as a fresh input.
             match finding {
-                Finding::Level(level) if self.evaluator.is_stale_alarm() => self.reports.set_level(level, None, now),
+                Finding::Level(level) if self.evaluator.is_stale_alarm() => {
+                    self.reports.set_level(level, None, now)
+                }
                 other => self.apply_finding(other, None, now),
             }
         }
@@ -152,7 +210,8 @@ impl Detector {
         self.reports.mark_delivered(up_to);
     }
 
-    /// Reconciles with the replicated state, which must be at least as new as the last delivered report.
+    /// Reconciles with the replicated state, which must be at least as new as the last delivered
+    /// report.
     pub fn reconcile(&mut self, recorded: RecordedCondition) {
         self.reports.reconcile(recorded);
     }
@@ -161,7 +220,9 @@ impl Detector {
         match finding {
             Finding::Unusable(cause) => return self.freshness.record_unusable(&cause),
             Finding::Level(level) => self.reports.set_level(level, value, now),
-            Finding::Changed => value.into_iter().for_each(|value| self.reports.record_pulse(value, now)),
+            Finding::Changed => value
+                .into_iter()
+                .for_each(|value| self.reports.record_pulse(value, now)),
             Finding::Inconclusive => {}
         }
         self.freshness.record_usable(now.moment);
@@ -171,7 +232,8 @@ impl Detector {
         if !self.evaluator.is_stale_alarm() {
             match self.freshness.state(now.moment) {
                 Freshness::Starting => {}
-                Freshness::Bad(_) if self.is_on_request && !self.freshness.is_last_input_unusable() => {}
+                Freshness::Bad(_)
+                    if self.is_on_request && !self.freshness.is_last_input_unusable() => {}
                 Freshness::Fresh => self.reports.set_quality(Ok(()), now),
                 Freshness::Bad(cause) => self.reports.set_quality(Err(cause), now),
             }

@@ -1,4 +1,5 @@
-//! Evaluates a reading according to the kind of the alarm. The result does not depend on earlier reports.
+//! Evaluates a reading according to the kind of the alarm. The result does not depend on earlier
+//! reports.
 
 use crate::condition::{ConditionLevel, SEVERITY_INNER};
 use crate::inputs::Inputs;
@@ -26,39 +27,75 @@ pub(crate) enum Finding {
 /// The rule of one alarm, with the state that it keeps between readings.
 pub(crate) enum AlarmEvaluator {
     Levels(Levels),
-    Deviation { from: Option<TagPath>, trigger: Trigger },
+    Deviation {
+        from: Option<TagPath>,
+        trigger: Trigger,
+    },
     Rate(Rate),
     Equals(Value),
-    Changed { last: Option<Value> },
-    Discrepancy { settle: Duration, trigger: Trigger },
-    Stale { after: Duration },
+    Changed {
+        last: Option<Value>,
+    },
+    Discrepancy {
+        settle: Duration,
+        trigger: Trigger,
+    },
+    Stale {
+        after: Duration,
+    },
     Expression(Option<Expression>),
 }
 
 impl AlarmEvaluator {
-    /// Creates the evaluator for an alarm whose condition is at the level `recorded`. `condition` is its expression, if it has one that
-    /// could be parsed.
-    pub(crate) fn new(spec: &AlarmSpec, recorded: ConditionLevel, condition: Option<Expression>) -> Self {
+    /// Creates the evaluator for an alarm whose condition is at the level `recorded`. `condition`
+    /// is its expression, if it has one that could be parsed.
+    pub(crate) fn new(
+        spec: &AlarmSpec,
+        recorded: ConditionLevel,
+        condition: Option<Expression>,
+    ) -> Self {
         let above = |limit| Trigger::above(limit, spec.deadband).with_state(recorded.is_active());
         match &spec.kind {
-            AlarmKind::Levels(levels) => Self::Levels(Levels::new(*levels, spec.deadband, recorded)),
-            AlarmKind::Deviation { from, limit } => Self::Deviation { from: from.clone(), trigger: above(*limit) },
-            AlarmKind::Rate { per_s, over } => Self::Rate(Rate::new(*per_s, *over, spec.deadband, recorded)),
+            AlarmKind::Levels(levels) => {
+                Self::Levels(Levels::new(*levels, spec.deadband, recorded))
+            }
+            AlarmKind::Deviation { from, limit } => Self::Deviation {
+                from: from.clone(),
+                trigger: above(*limit),
+            },
+            AlarmKind::Rate { per_s, over } => {
+                Self::Rate(Rate::new(*per_s, *over, spec.deadband, recorded))
+            }
             AlarmKind::Equals { value } => Self::Equals(value.clone()),
             AlarmKind::Changed => Self::Changed { last: None },
-            AlarmKind::Discrepancy { tolerance, settle } => Self::Discrepancy { settle: *settle, trigger: above(*tolerance) },
+            AlarmKind::Discrepancy { tolerance, settle } => Self::Discrepancy {
+                settle: *settle,
+                trigger: above(*tolerance),
+            },
             AlarmKind::Stale { after } => Self::Stale { after: *after },
             AlarmKind::Expression { .. } => Self::Expression(condition),
         }
     }
 
     /// Evaluates a usable reading of `tag`.
-    pub(crate) fn evaluate(&mut self, tag: &TagPath, value: &Value, now: Moment, inputs: &dyn Inputs) -> Finding {
+    pub(crate) fn evaluate(
+        &mut self,
+        tag: &TagPath,
+        value: &Value,
+        now: Moment,
+        inputs: &dyn Inputs,
+    ) -> Finding {
         match self {
-            Self::Levels(levels) => number(value).map_or_else(Finding::Unusable, |number| Finding::Level(levels.feed(number))),
-            Self::Deviation { from, trigger } => deviation(tag, value, from.as_ref(), trigger, inputs),
+            Self::Levels(levels) => number(value).map_or_else(Finding::Unusable, |number| {
+                Finding::Level(levels.feed(number))
+            }),
+            Self::Deviation { from, trigger } => {
+                deviation(tag, value, from.as_ref(), trigger, inputs)
+            }
             Self::Rate(rate) => match number(value) {
-                Ok(number) => rate.feed(number, now).map_or(Finding::Inconclusive, Finding::Level),
+                Ok(number) => rate
+                    .feed(number, now)
+                    .map_or(Finding::Inconclusive, Finding::Level),
                 Err(reason) => Finding::Unusable(reason),
             },
             Self::Equals(wanted) => Finding::Level(level(value.within(wanted, 0.0))),
@@ -66,14 +103,21 @@ impl AlarmEvaluator {
                 Some(before) if !before.within(value, 0.0) => Finding::Changed,
                 _ => Finding::Level(ConditionLevel::Clear),
             },
-            Self::Discrepancy { settle, trigger } => discrepancy(tag, value, *settle, trigger, inputs),
+            Self::Discrepancy { settle, trigger } => {
+                discrepancy(tag, value, *settle, trigger, inputs)
+            }
             Self::Stale { .. } => Finding::Level(ConditionLevel::Clear),
             Self::Expression(condition) => evaluate_expression(condition.as_ref(), inputs),
         }
     }
 
-    /// Evaluates the conditions that can change without a reading. `age` is the time since the tag's last usable reading.
-    pub(crate) fn evaluate_without_reading(&self, age: Duration, inputs: &dyn Inputs) -> Option<Finding> {
+    /// Evaluates the conditions that can change without a reading. `age` is the time since the
+    /// tag's last usable reading.
+    pub(crate) fn evaluate_without_reading(
+        &self,
+        age: Duration,
+        inputs: &dyn Inputs,
+    ) -> Option<Finding> {
         match self {
             Self::Stale { after } => (age > *after).then_some(Finding::Level(level(true))),
             Self::Expression(condition) => Some(evaluate_expression(condition.as_ref(), inputs)),
@@ -86,7 +130,8 @@ impl AlarmEvaluator {
         matches!(self, Self::Expression(_))
     }
 
-    /// Returns whether the alarm detects missing readings. Missing readings then do not prevent its evaluation.
+    /// Returns whether the alarm detects missing readings. Missing readings then do not prevent its
+    /// evaluation.
     pub(crate) const fn is_stale_alarm(&self) -> bool {
         matches!(self, Self::Stale { .. })
     }
@@ -107,15 +152,26 @@ impl AlarmEvaluator {
 }
 
 const fn level(holds: bool) -> ConditionLevel {
-    if holds { ConditionLevel::Active(SEVERITY_INNER) } else { ConditionLevel::Clear }
+    if holds {
+        ConditionLevel::Active(SEVERITY_INNER)
+    } else {
+        ConditionLevel::Clear
+    }
 }
 
 fn number(value: &Value) -> Result<f64, String> {
-    let number = value.as_f64().ok_or_else(|| format!("{} has no limits", value.kind()))?;
-    if number.is_nan() { Err("not a number".into()) } else { Ok(number) }
+    let number = value
+        .as_f64()
+        .ok_or_else(|| format!("{} has no limits", value.kind()))?;
+    if number.is_nan() {
+        Err("not a number".into())
+    } else {
+        Ok(number)
+    }
 }
 
-/// Returns the distance between two values. Two non-numeric values that differ are infinitely far apart.
+/// Returns the distance between two values. Two non-numeric values that differ are infinitely far
+/// apart.
 fn distance(a: &Value, b: &Value) -> Result<f64, String> {
     if a.as_f64().is_none() && b.as_f64().is_none() {
         return Ok(if a == b { 0.0 } else { f64::INFINITY });
@@ -123,26 +179,50 @@ fn distance(a: &Value, b: &Value) -> Result<f64, String> {
     Ok((number(a)? - number(b)?).abs())
 }
 
-fn deviation(tag: &TagPath, value: &Value, from: Option<&TagPath>, trigger: &mut Trigger, inputs: &dyn Inputs) -> Finding {
+fn deviation(
+    tag: &TagPath,
+    value: &Value,
+    from: Option<&TagPath>,
+    trigger: &mut Trigger,
+    inputs: &dyn Inputs,
+) -> Finding {
     let reference = match from {
         Some(other) => {
-            let Some(input) = inputs.input(other) else { return Finding::Unusable(format!("there is no tag {other}")) };
+            let Some(input) = inputs.input(other) else {
+                return Finding::Unusable(format!("there is no tag {other}"));
+            };
             match (input.quality, input.value) {
-                (Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange), Some(value)) => Some(value),
+                (Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange), Some(value)) => {
+                    Some(value)
+                }
                 (quality, _) => return Finding::Unusable(format!("{other} is {quality}")),
             }
         }
         None => inputs.setpoint(tag),
     };
     // Without a setpoint there is nothing to deviate from.
-    let Some(reference) = reference else { return Finding::Level(level(trigger.feed(0.0))) };
-    distance(value, &reference).map_or_else(Finding::Unusable, |distance| Finding::Level(level(trigger.feed(distance))))
+    let Some(reference) = reference else {
+        return Finding::Level(level(trigger.feed(0.0)));
+    };
+    distance(value, &reference).map_or_else(Finding::Unusable, |distance| {
+        Finding::Level(level(trigger.feed(distance)))
+    })
 }
 
-fn discrepancy(tag: &TagPath, value: &Value, settle: Duration, trigger: &mut Trigger, inputs: &dyn Inputs) -> Finding {
-    let Some(written) = inputs.last_write(tag) else { return Finding::Inconclusive };
+fn discrepancy(
+    tag: &TagPath,
+    value: &Value,
+    settle: Duration,
+    trigger: &mut Trigger,
+    inputs: &dyn Inputs,
+) -> Finding {
+    let Some(written) = inputs.last_write(tag) else {
+        return Finding::Inconclusive;
+    };
     match distance(value, &written.value) {
-        Ok(distance) if written.age < settle && trigger.would_set(distance) => Finding::Inconclusive,
+        Ok(distance) if written.age < settle && trigger.would_set(distance) => {
+            Finding::Inconclusive
+        }
         Ok(distance) => Finding::Level(level(trigger.feed(distance))),
         Err(reason) => Finding::Unusable(reason),
     }
@@ -154,6 +234,10 @@ fn evaluate_expression(condition: Option<&Expression>, inputs: &dyn Inputs) -> F
     };
     match evaluated.as_bool() {
         Some(holds) => Finding::Level(level(holds)),
-        None => Finding::Unusable(evaluated.reason.unwrap_or_else(|| "the result is not a boolean".into())),
+        None => Finding::Unusable(
+            evaluated
+                .reason
+                .unwrap_or_else(|| "the result is not a boolean".into()),
+        ),
     }
 }

@@ -6,19 +6,21 @@
 //!      +- FIRST_READING_TIMEOUT -+---- stale_timeout ----+
 //! ```
 //!
-//! A single lost response is not reported. A condition keeps its state until there has been no usable input for as long as it takes a value
-//! to become stale. If the device was already unresponsive before tracking began, the same timeout applies from the start, because a
-//! takeover does not explain the missing readings.
+//! A single lost response is not reported. A condition keeps its state until there has been no
+//! usable input for as long as it takes a value to become stale. If the device was already
+//! unresponsive before tracking began, the same timeout applies from the start, because a takeover
+//! does not explain the missing readings.
 
 use labkeeper_model::Moment;
 use std::time::Duration;
 
-/// How long a new owner waits for the first usable reading before it reports that there is none. This is five times the duration of a
-/// takeover (about two seconds). It also covers three failed attempts to reach a device, with their back-offs (3.6 s).
+/// How long a new owner waits for the first usable reading before it reports that there is none.
+/// This is five times the duration of a takeover (about two seconds). It also covers three failed
+/// attempts to reach a device, with their back-offs (3.6 s).
 pub const FIRST_READING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns how long a tag with this poll interval may go without a usable reading: three missed polls, but at least two seconds. After the
-/// same time, a value is shown as stale.
+/// Returns how long a tag with this poll interval may go without a usable reading: three missed
+/// polls, but at least two seconds. After the same time, a value is shown as stale.
 #[must_use]
 pub fn stale_timeout(poll: Duration) -> Duration {
     poll.saturating_mul(3).max(Duration::from_secs(2))
@@ -41,7 +43,8 @@ pub(crate) struct FreshnessTracker {
     timeout: Duration,
     /// The timeout that applies until the first usable input.
     initial_timeout: Duration,
-    /// When the last usable input arrived. Before the first usable input, this is the time when tracking began.
+    /// When the last usable input arrived. Before the first usable input, this is the time when
+    /// tracking began.
     since: Moment,
     has_usable_input: bool,
     cause: Option<String>,
@@ -49,10 +52,17 @@ pub(crate) struct FreshnessTracker {
 
 impl FreshnessTracker {
     pub(crate) fn new(timeout: Duration, now: Moment) -> Self {
-        Self { timeout, initial_timeout: timeout.max(FIRST_READING_TIMEOUT), since: now, has_usable_input: false, cause: None }
+        Self {
+            timeout,
+            initial_timeout: timeout.max(FIRST_READING_TIMEOUT),
+            since: now,
+            has_usable_input: false,
+            cause: None,
+        }
     }
 
-    /// Applies the normal timeout from the start, because the source was already unresponsive before tracking began.
+    /// Applies the normal timeout from the start, because the source was already unresponsive
+    /// before tracking began.
     pub(crate) const fn skip_takeover_grace(&mut self) {
         self.initial_timeout = self.timeout;
     }
@@ -113,7 +123,11 @@ mod tests {
         assert_eq!(tracker.state(at(2_101)), Freshness::Bad("bad:timeout"));
         tracker.record_usable(at(3_000));
         assert_eq!(tracker.state(at(3_000)), Freshness::Fresh);
-        assert_eq!(tracker.state(at(9_000)), Freshness::Bad("the tag is not being read"), "the earlier cause must be forgotten");
+        assert_eq!(
+            tracker.state(at(9_000)),
+            Freshness::Bad("the tag is not being read"),
+            "the earlier cause must be forgotten"
+        );
     }
 
     #[test]
@@ -121,7 +135,10 @@ mod tests {
         let mut tracker = FreshnessTracker::new(TIMEOUT, at(0));
         tracker.record_unusable("bad:comm_failure");
         assert_eq!(tracker.state(at(10_000)), Freshness::Starting);
-        assert_eq!(tracker.state(at(10_001)), Freshness::Bad("bad:comm_failure"));
+        assert_eq!(
+            tracker.state(at(10_001)),
+            Freshness::Bad("bad:comm_failure")
+        );
     }
 
     #[test]
@@ -129,12 +146,18 @@ mod tests {
         let mut tracker = FreshnessTracker::new(TIMEOUT, at(0));
         tracker.skip_takeover_grace();
         assert_eq!(tracker.state(at(2_000)), Freshness::Starting);
-        assert_eq!(tracker.state(at(2_001)), Freshness::Bad("the tag is not being read"));
+        assert_eq!(
+            tracker.state(at(2_001)),
+            Freshness::Bad("the tag is not being read")
+        );
     }
 
     #[test]
     fn stale_timeout_is_three_polls_but_at_least_two_seconds() {
         assert_eq!(stale_timeout(Duration::from_millis(100)), TIMEOUT);
-        assert_eq!(stale_timeout(Duration::from_secs(60)), Duration::from_secs(180));
+        assert_eq!(
+            stale_timeout(Duration::from_secs(60)),
+            Duration::from_secs(180)
+        );
     }
 }

@@ -1,9 +1,11 @@
-//! The inputs of an evaluation besides the reading itself: the time, other tags and setpoints. The caller of the detectors provides them.
+//! The inputs of an evaluation besides the reading itself: the time, other tags and setpoints. The
+//! caller of the detectors provides them.
 
 use labkeeper_model::{Moment, TagPath, Timestamp, Value};
 use std::time::Duration;
 
-/// One instant on two clocks. `time` is shown to users. Durations are measured with `moment`, whose clock is monotonic.
+/// One instant on two clocks. `time` is shown to users. Durations are measured with `moment`, whose
+/// clock is monotonic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// UTC.
@@ -25,6 +27,7 @@ pub struct LastWrite {
 pub trait Inputs: labkeeper_expression::Inputs {
     /// Returns the setpoint of a tag, if it has one.
     fn setpoint(&self, tag: &TagPath) -> Option<Value>;
-    /// Returns the last write to a tag, if it is known and no other write to the tag is in progress.
+    /// Returns the last write to a tag, if it is known and no other write to the tag is in
+    /// progress.
     fn last_write(&self, tag: &TagPath) -> Option<LastWrite>;
 }

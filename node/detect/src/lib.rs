@@ -7,12 +7,14 @@
 //!                                                                           +--------- recorded condition --------+
 //! ```
 //!
-//! A *report* states that a condition holds, has ended, or cannot be evaluated. It is not an alarm transition, because the replicated state
-//! machine handles delays, acknowledgement, shelving and latching. Reporting is level-triggered, which means that a detector compares its
-//! result with the replicated state. So a lost report is sent again, and a new owner continues where the previous one stopped, with the
-//! same hysteresis state.
+//! A *report* states that a condition holds, has ended, or cannot be evaluated. It is not an alarm
+//! transition, because the replicated state machine handles delays, acknowledgement, shelving and
+//! latching. Reporting is level-triggered, which means that a detector compares its result with the
+//! replicated state. So a lost report is sent again, and a new owner continues where the previous
+//! one stopped, with the same hysteresis state.
 //!
-//! This crate does not depend on sockets, tasks, consensus or encodings, and never reads a clock (`clippy.toml` forbids it).
+//! This crate does not depend on sockets, tasks, consensus or encodings, and never reads a clock
+//! (`clippy.toml` forbids it).
 
 mod budget;
 mod clocks;
@@ -42,7 +44,9 @@ pub use detector::Detector;
 pub use freshness::{FIRST_READING_TIMEOUT, stale_timeout};
 pub use inputs::{Inputs, LastWrite, Now};
 pub use labkeeper_model::AlarmReport;
-pub use node_monitors::{CLOCK_SKEW_S, ClockMonitor, DISK_USED, DiskMonitor, HISTORY_USED, HistoryMonitor};
+pub use node_monitors::{
+    CLOCK_SKEW_S, ClockMonitor, DISK_USED, DiskMonitor, HISTORY_USED, HistoryMonitor,
+};
 pub use replay::other_inputs;
 pub use report_queue::CALM_AFTER;
 pub use segment_detectors::{PendingReport, SegmentDetectors};

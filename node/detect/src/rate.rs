@@ -1,4 +1,5 @@
-//! The rate of change of a value, averaged over a window so that the noise of one reading does not count as a rate.
+//! The rate of change of a value, averaged over a window so that the noise of one reading does not
+//! count as a rate.
 //!
 //! ```text
 //!   kept readings   o   o   o   o   o   o   reading
@@ -6,7 +7,8 @@
 //!                   reference
 //! ```
 //!
-//! The reference is the newest reading that is at least `over` old. Until there is one, the rate is not evaluated.
+//! The reference is the newest reading that is at least `over` old. Until there is one, the rate is
+//! not evaluated.
 
 use crate::condition::{ConditionLevel, SEVERITY_INNER};
 use crate::trigger::Trigger;
@@ -14,8 +16,9 @@ use labkeeper_model::Moment;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The number of readings that are kept per window. The reference is then at most 1/32 of the window (3 %) older than necessary. With the
-/// reference itself and rounding, 34 are kept. At 16 bytes each, that is 5 MB for 10,000 alarms.
+/// The number of readings that are kept per window. The reference is then at most 1/32 of the
+/// window (3 %) older than necessary. With the reference itself and rounding, 34 are kept. At 16
+/// bytes each, that is 5 MB for 10,000 alarms.
 const POINTS_PER_WINDOW: u32 = 32;
 
 /// The rate alarm of one value.
@@ -28,25 +31,51 @@ pub(crate) struct Rate {
 
 impl Rate {
     /// Creates an empty window. `deadband` is in units per second.
-    pub(crate) const fn new(per_s: f64, over: Duration, deadband: f64, recorded: ConditionLevel) -> Self {
-        Self { over, trigger: Trigger::above(per_s, deadband).with_state(recorded.is_active()), window: VecDeque::new() }
+    pub(crate) const fn new(
+        per_s: f64,
+        over: Duration,
+        deadband: f64,
+        recorded: ConditionLevel,
+    ) -> Self {
+        Self {
+            over,
+            trigger: Trigger::above(per_s, deadband).with_state(recorded.is_active()),
+            window: VecDeque::new(),
+        }
     }
 
     /// Adds a value and returns the level. Returns `None` while the window is not full.
     pub(crate) fn feed(&mut self, value: f64, now: Moment) -> Option<ConditionLevel> {
-        while self.window.get(1).is_some_and(|(at, _)| now.saturating_since(*at) >= self.over) {
+        while self
+            .window
+            .get(1)
+            .is_some_and(|(at, _)| now.saturating_since(*at) >= self.over)
+        {
             self.window.pop_front();
         }
-        let reference = self.window.front().copied().filter(|(at, _)| now.saturating_since(*at) >= self.over);
-        if self.window.back().is_none_or(|(at, _)| now.saturating_since(*at) >= self.over / POINTS_PER_WINDOW) {
+        let reference = self
+            .window
+            .front()
+            .copied()
+            .filter(|(at, _)| now.saturating_since(*at) >= self.over);
+        if self
+            .window
+            .back()
+            .is_none_or(|(at, _)| now.saturating_since(*at) >= self.over / POINTS_PER_WINDOW)
+        {
             self.window.push_back((now, value));
         }
         let (at, previous) = reference.filter(|(at, _)| *at < now)?;
         let per_s = (value - previous).abs() / now.saturating_since(at).as_secs_f64();
-        Some(if self.trigger.feed(per_s) { ConditionLevel::Active(SEVERITY_INNER) } else { ConditionLevel::Clear })
+        Some(if self.trigger.feed(per_s) {
+            ConditionLevel::Active(SEVERITY_INNER)
+        } else {
+            ConditionLevel::Clear
+        })
     }
 
-    /// Clears the window after a period without usable readings. A change across such a gap does not count as a rate.
+    /// Clears the window after a period without usable readings. A change across such a gap does
+    /// not count as a rate.
     pub(crate) fn clear(&mut self) {
         self.window.clear();
     }
@@ -67,7 +96,10 @@ mod tests {
     fn rate_is_the_mean_over_the_window() {
         let mut rate = Rate::new(1.0, Duration::from_secs(10), 0.0, ConditionLevel::Clear);
         let levels: Vec<_> = (0..=10).map(|s| rate.feed(20.0, at(s * 1000))).collect();
-        assert!(levels[..10].iter().all(Option::is_none), "the window is not full");
+        assert!(
+            levels[..10].iter().all(Option::is_none),
+            "the window is not full"
+        );
         assert_eq!(levels[10], CLEAR);
         assert_eq!(rate.feed(29.0, at(11_000)), CLEAR, "9 in 10 s");
         assert_eq!(rate.feed(31.0, at(12_000)), ACTIVE, "11 in 10 s");
@@ -78,7 +110,10 @@ mod tests {
     fn deadband_is_in_units_per_second() {
         let mut rate = Rate::new(1.0, Duration::from_secs(1), 0.5, ConditionLevel::Clear);
         let values = [0.0, 2.0, 2.8, 3.2];
-        let levels: Vec<_> = (0..).zip(values).map(|(s, value)| rate.feed(value, at(s * 1000))).collect();
+        let levels: Vec<_> = (0..)
+            .zip(values)
+            .map(|(s, value)| rate.feed(value, at(s * 1000)))
+            .collect();
         assert_eq!(levels, [None, ACTIVE, ACTIVE, CLEAR]);
     }
 
@@ -95,7 +130,11 @@ mod tests {
         let mut rate = Rate::new(1.0, Duration::from_secs(60), 0.0, ConditionLevel::Clear);
         for ms in 0..200_000 {
             rate.feed(0.0, at(ms));
-            assert!(rate.window.len() <= POINTS_PER_WINDOW as usize + 2, "{} at {ms} ms", rate.window.len());
+            assert!(
+                rate.window.len() <= POINTS_PER_WINDOW as usize + 2,
+                "{} at {ms} ms",
+                rate.window.len()
+            );
         }
         assert_eq!(rate.feed(0.0, at(200_000)), CLEAR);
     }

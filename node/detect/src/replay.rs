@@ -1,25 +1,35 @@
 //! Replays readings in the order of their arrival, for alarms that combine several tags.
 //!
-//! Readings wait in a queue, so the current value of a tag may already be newer than the change that is being evaluated. Alarms therefore
-//! get their inputs from here, and a change that lasted for one reading is seen.
+//! Readings wait in a queue, so the current value of a tag may already be newer than the change
+//! that is being evaluated. Alarms therefore get their inputs from here, and a change that lasted
+//! for one reading is seen.
 //!
-//! The tags of one poll arrive one by one, and a half-updated set of values may never have existed at the device. An alarm with several
-//! inputs from one device is therefore evaluated just before its next unrelated change, or at the first periodic check after the poll.
+//! The tags of one poll arrive one by one, and a half-updated set of values may never have existed
+//! at the device. An alarm with several inputs from one device is therefore evaluated just before
+//! its next unrelated change, or at the first periodic check after the poll.
 
 use crate::inputs::{Inputs, LastWrite};
 use labkeeper_expression::{Expression, Input, Scope};
 use labkeeper_model::site::{AlarmKind, AlarmSpec};
-use labkeeper_model::{AlarmId, BadReason, Moment, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
+use labkeeper_model::{
+    AlarmId, BadReason, Moment, Quality, Sample, TagPath, Timestamp, UncertainReason, Value,
+};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long an alarm waits for the rest of a poll. It is the default timeout of a device, and half the time after which an alarm is stale.
+/// How long an alarm waits for the rest of a poll. It is the default timeout of a device, and half
+/// the time after which an alarm is stale.
 const POLL_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Returns the tags that an alarm names in its expression, as its reference, or in its suppression rule.
+/// Returns the tags that an alarm names in its expression, as its reference, or in its suppression
+/// rule.
 #[must_use]
 pub fn other_inputs(spec: &AlarmSpec, scope: &dyn Scope) -> Vec<TagPath> {
-    let tags = |text: &str| Expression::condition(text, scope).map(|condition| condition.tags()).unwrap_or_default();
+    let tags = |text: &str| {
+        Expression::condition(text, scope)
+            .map(|condition| condition.tags())
+            .unwrap_or_default()
+    };
     let mut inputs = spec.suppress_when.as_deref().map(tags).unwrap_or_default();
     match &spec.kind {
         AlarmKind::Expression { source } => inputs.extend(tags(source)),
@@ -48,15 +58,22 @@ struct Slot {
 }
 
 impl Replay {
-    /// Adds an alarm with its inputs. Each input has the time within which the changes of its device belong to one poll.
+    /// Adds an alarm with its inputs. Each input has the time within which the changes of its
+    /// device belong to one poll.
     pub(crate) fn add(&mut self, alarm: &AlarmId, inputs: &BTreeMap<TagPath, Duration>) {
         if inputs.len() > 1 {
-            self.inputs.insert(alarm.clone(), inputs.keys().cloned().collect());
+            self.inputs
+                .insert(alarm.clone(), inputs.keys().cloned().collect());
         }
         for (tag, window) in inputs {
             let slot = self.slots.entry(tag.clone()).or_default();
             slot.same_poll_window = *window;
-            slot.alarms.push((alarm.clone(), inputs.keys().any(|other| other != tag && other.device() == tag.device())));
+            slot.alarms.push((
+                alarm.clone(),
+                inputs
+                    .keys()
+                    .any(|other| other != tag && other.device() == tag.device()),
+            ));
         }
     }
 
@@ -65,15 +82,34 @@ impl Replay {
     }
 
     /// Stores a reading. Calls `evaluate` for each alarm that is due, with the time of its change.
-    pub(crate) fn put(&mut self, tag: &TagPath, sample: &Sample, now: Moment, mut evaluate: impl FnMut(&Self, &AlarmId, Timestamp)) {
-        let Some(slot) = self.slots.get(tag) else { return };
-        let is_change = slot.last.as_ref().is_none_or(|(last, _)| last.value != sample.value || last.quality != sample.quality);
+    pub(crate) fn put(
+        &mut self,
+        tag: &TagPath,
+        sample: &Sample,
+        now: Moment,
+        mut evaluate: impl FnMut(&Self, &AlarmId, Timestamp),
+    ) {
+        let Some(slot) = self.slots.get(tag) else {
+            return;
+        };
+        let is_change = slot
+            .last
+            .as_ref()
+            .is_none_or(|(last, _)| last.value != sample.value || last.quality != sample.quality);
         let is_same_poll = |(other, time): &(TagPath, Timestamp)| {
-            other != tag && other.device() == tag.device() && Duration::from_nanos(sample.time.0.abs_diff(time.0)) < slot.same_poll_window
+            other != tag
+                && other.device() == tag.device()
+                && Duration::from_nanos(sample.time.0.abs_diff(time.0)) < slot.same_poll_window
         };
         for (alarm, _) in slot.alarms.iter().filter(|_| is_change) {
-            if self.deferred.get(alarm).is_some_and(|changes| !changes.iter().all(is_same_poll))
-                && let Some((_, time)) = self.deferred.remove(alarm).and_then(|mut changes| changes.pop())
+            if self
+                .deferred
+                .get(alarm)
+                .is_some_and(|changes| !changes.iter().all(is_same_poll))
+                && let Some((_, time)) = self
+                    .deferred
+                    .remove(alarm)
+                    .and_then(|mut changes| changes.pop())
             {
                 evaluate(self, alarm, time);
             }
@@ -81,28 +117,54 @@ impl Replay {
         if let Some(slot) = self.slots.get_mut(tag) {
             slot.last = Some((sample.clone(), now));
         }
-        let Some(slot) = self.slots.get(tag).filter(|_| is_change) else { return };
+        let Some(slot) = self.slots.get(tag).filter(|_| is_change) else {
+            return;
+        };
         for (alarm, reads_more_of_device) in &slot.alarms {
             if *reads_more_of_device {
-                self.deferred.entry(alarm.clone()).or_default().push((tag.clone(), sample.time));
+                self.deferred
+                    .entry(alarm.clone())
+                    .or_default()
+                    .push((tag.clone(), sample.time));
             } else {
                 evaluate(self, alarm, sample.time);
             }
         }
     }
 
-    /// Ends the deferral of all alarms, except those that still await an input from the poll that changed another one.
+    /// Ends the deferral of all alarms, except those that still await an input from the poll that
+    /// changed another one.
     pub(crate) fn release_deferred(&mut self, now: Moment) {
-        let Self { slots, inputs, deferred } = self;
+        let Self {
+            slots,
+            inputs,
+            deferred,
+        } = self;
         deferred.retain(|alarm, changes| {
-            let Some((tag, time)) = changes.first() else { return false };
-            let Some(Slot { last: Some((sample, at)), same_poll_window, .. }) = slots.get(tag) else { return false };
+            let Some((tag, time)) = changes.first() else {
+                return false;
+            };
+            let Some(Slot {
+                last: Some((sample, at)),
+                same_poll_window,
+                ..
+            }) = slots.get(tag)
+            else {
+                return false;
+            };
             let is_awaited = |other: &TagPath| {
                 let last = slots.get(other).and_then(|slot| slot.last.as_ref());
-                other.device() == tag.device() && last.is_some_and(|(last, _)| time.saturating_since(last.time) >= *same_poll_window)
+                other.device() == tag.device()
+                    && last.is_some_and(|(last, _)| {
+                        time.saturating_since(last.time) >= *same_poll_window
+                    })
             };
-            let is_recent = sample.time == *time && now.saturating_since(*at) < POLL_WAIT_MAX.min(*same_poll_window);
-            is_recent && inputs.get(alarm).is_some_and(|inputs| inputs.iter().any(is_awaited))
+            let is_recent = sample.time == *time
+                && now.saturating_since(*at) < POLL_WAIT_MAX.min(*same_poll_window);
+            is_recent
+                && inputs
+                    .get(alarm)
+                    .is_some_and(|inputs| inputs.iter().any(is_awaited))
         });
     }
 
@@ -136,10 +198,15 @@ impl labkeeper_expression::Inputs for ReplayedInputs<'_> {
         // These qualities result from the absence of readings, so no reading announces them.
         let is_silent = matches!(
             current.quality,
-            Quality::Uncertain(UncertainReason::Stale) | Quality::Bad(NotOwned | NotYetRead | OwnerUnreachable | Quarantined)
+            Quality::Uncertain(UncertainReason::Stale)
+                | Quality::Bad(NotOwned | NotYetRead | OwnerUnreachable | Quarantined)
         );
         Some(match self.replay.last(tag) {
-            Some((sample, _)) if !is_silent => Input { value: sample.value.clone(), quality: sample.quality, ..current },
+            Some((sample, _)) if !is_silent => Input {
+                value: sample.value.clone(),
+                quality: sample.quality,
+                ..current
+            },
             _ => current,
         })
     }

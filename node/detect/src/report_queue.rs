@@ -1,5 +1,5 @@
-//! Queues the reports about one alarm. The reports describe how the detected condition differs from the replicated state, and they are
-//! rate-limited.
+//! Queues the reports about one alarm. The reports describe how the detected condition differs from
+//! the replicated state, and they are rate-limited.
 //!
 //! ```text
 //!              an edge that the budget allows
@@ -10,8 +10,9 @@
 //!      +------ CALM_AFTER without an edge ----------------+   +-----+
 //! ```
 //!
-//! Reports stay in the queue until they are committed. So a condition that came and went while there was no leader is still reported. A
-//! report whose commit is in doubt is sent again with the same timestamp, and the state machine applies it only once.
+//! Reports stay in the queue until they are committed. So a condition that came and went while
+//! there was no leader is still reported. A report whose commit is in doubt is sent again with the
+//! same timestamp, and the state machine applies it only once.
 //!
 //! This module does not depend on readings or limits.
 
@@ -23,11 +24,12 @@ use labkeeper_model::{Moment, Timestamp, Value};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How long a condition must be stable before it stops counting as chattering. It equals the window of one minute in which chattering is
-/// counted.
+/// How long a condition must be stable before it stops counting as chattering. It equals the window
+/// of one minute in which chattering is counted.
 pub const CALM_AFTER: Duration = Duration::from_secs(60);
-/// The maximum number of pending reports per alarm. It covers ten minutes without a leader, which allow a burst of 7 reports and 9 more at
-/// one every 68 s. After that, edges are counted but not reported individually.
+/// The maximum number of pending reports per alarm. It covers ten minutes without a leader, which
+/// allow a burst of 7 reports and 9 more at one every 68 s. After that, edges are counted but not
+/// reported individually.
 const QUEUE_MAX: usize = 16;
 
 /// A period in which a condition changes too often to report each change.
@@ -50,7 +52,8 @@ pub(crate) struct ReportQueue {
     /// Whether the condition can be evaluated, and the reason if it cannot.
     quality: Option<Result<(), String>>,
     is_suppressed: Option<bool>,
-    /// The state that the state machine will have once it has applied the queue. Its timestamp is that of the newest report.
+    /// The state that the state machine will have once it has applied the queue. Its timestamp is
+    /// that of the newest report.
     reported: RecordedCondition,
     episode: Option<ChatterEpisode>,
     budget: Budget,
@@ -60,7 +63,10 @@ pub(crate) struct ReportQueue {
 impl ReportQueue {
     /// Creates the queue for an alarm with this recorded condition.
     pub(crate) fn new(recorded: RecordedCondition) -> Self {
-        Self { reported: recorded, ..Self::default() }
+        Self {
+            reported: recorded,
+            ..Self::default()
+        }
     }
 
     /// Records the result of an evaluation.
@@ -84,17 +90,36 @@ impl ReportQueue {
             return episode.count(true, peak, now.moment);
         }
         if self.can_queue(2, 1, now.moment) {
-            self.push(AlarmReport::Active { severity: peak.severity(), value: self.value.clone() }, now);
-            self.push(AlarmReport::Clear { value: self.value.clone() }, now);
+            self.push(
+                AlarmReport::Active {
+                    severity: peak.severity(),
+                    value: self.value.clone(),
+                },
+                now,
+            );
+            self.push(
+                AlarmReport::Clear {
+                    value: self.value.clone(),
+                },
+                now,
+            );
             self.reported.level = ConditionLevel::Clear;
         } else {
-            self.episode = Some(ChatterEpisode { cycles: 1, peak, edge_at: now.moment });
+            self.episode = Some(ChatterEpisode {
+                cycles: 1,
+                peak,
+                edge_at: now.moment,
+            });
         }
     }
 
     /// Records whether the condition can be evaluated.
     pub(crate) fn set_quality(&mut self, quality: Result<(), &str>, now: Now) {
-        if self.quality.as_ref().is_some_and(|known| known.is_ok() == quality.is_ok()) {
+        if self
+            .quality
+            .as_ref()
+            .is_some_and(|known| known.is_ok() == quality.is_ok())
+        {
             return;
         }
         self.quality = Some(quality.map_err(str::to_owned));
@@ -103,7 +128,8 @@ impl ReportQueue {
         }
     }
 
-    /// Returns why the condition cannot be evaluated. Until the first result, the recorded state applies.
+    /// Returns why the condition cannot be evaluated. Until the first result, the recorded state
+    /// applies.
     pub(crate) fn unevaluated_cause(&self) -> Option<&str> {
         match &self.quality {
             Some(quality) => quality.as_ref().err().map(String::as_str),
@@ -126,9 +152,14 @@ impl ReportQueue {
             if self.can_queue(changes.len(), 1, now.moment) {
                 return self.push_all(changes, now);
             }
-            let became_active = changes.iter().any(|report| matches!(report, AlarmReport::Active { .. }));
-            self.episode =
-                Some(ChatterEpisode { cycles: u32::from(became_active), peak: self.level.unwrap_or_default(), edge_at: now.moment });
+            let became_active = changes
+                .iter()
+                .any(|report| matches!(report, AlarmReport::Active { .. }));
+            self.episode = Some(ChatterEpisode {
+                cycles: u32::from(became_active),
+                peak: self.level.unwrap_or_default(),
+                edge_at: now.moment,
+            });
         }
         self.summarise(now);
     }
@@ -145,14 +176,16 @@ impl ReportQueue {
         }
     }
 
-    /// Reconciles with the replicated state, which must be at least as new as the last delivered report.
+    /// Reconciles with the replicated state, which must be at least as new as the last delivered
+    /// report.
     pub(crate) fn reconcile(&mut self, recorded: RecordedCondition) {
         self.mark_delivered(recorded.reported_at);
         self.reported.reported_at = self.reported.reported_at.max(recorded.reported_at);
         if !self.queue.is_empty() {
             return;
         }
-        (self.reported.is_bad, self.reported.is_suppressed) = (recorded.is_bad, recorded.is_suppressed);
+        (self.reported.is_bad, self.reported.is_suppressed) =
+            (recorded.is_bad, recorded.is_suppressed);
         // During chattering, the report that ends the episode corrects the level.
         if self.episode.is_none() {
             self.reported.level = recorded.level;
@@ -162,17 +195,25 @@ impl ReportQueue {
     /// Returns the reports that bring the reported state in line with the detected state.
     fn changes(&self) -> Vec<AlarmReport> {
         let mut changes = Vec::new();
-        if let Some(is_suppressed) = self.is_suppressed.filter(|detected| *detected != self.reported.is_suppressed) {
+        if let Some(is_suppressed) = self
+            .is_suppressed
+            .filter(|detected| *detected != self.reported.is_suppressed)
+        {
             changes.push(AlarmReport::Suppressed(is_suppressed));
         }
         if self.reported.is_bad && self.quality == Some(Ok(())) {
             changes.push(AlarmReport::Good);
         }
-        if let Some(level) = self.level.filter(|detected| *detected != self.reported.level) {
+        if let Some(level) = self
+            .level
+            .filter(|detected| *detected != self.reported.level)
+        {
             changes.push(self.level_report(level));
         }
         if let Some(Err(cause)) = self.quality.as_ref().filter(|_| !self.reported.is_bad) {
-            changes.push(AlarmReport::Bad { cause: cause.as_str().into() });
+            changes.push(AlarmReport::Bad {
+                cause: cause.as_str().into(),
+            });
         }
         changes
     }
@@ -185,13 +226,17 @@ impl ReportQueue {
         }
     }
 
-    /// Ends the episode if the condition has become stable. Otherwise queues a summary of the changes since the last report.
+    /// Ends the episode if the condition has become stable. Otherwise queues a summary of the
+    /// changes since the last report.
     fn summarise(&mut self, now: Now) {
         let level = self.level.unwrap_or(self.reported.level);
-        let Some(episode) = self.episode.clone() else { return };
+        let Some(episode) = self.episode.clone() else {
+            return;
+        };
         if now.moment.saturating_since(episode.edge_at) >= CALM_AFTER {
             let mut changes = self.changes();
-            // Report the level even if it is unchanged. This report signals to the state machine that the chattering has ended.
+            // Report the level even if it is unchanged. This report signals to the state machine
+            // that the chattering has ended.
             if level == self.reported.level {
                 changes.push(self.level_report(level));
             }
@@ -204,9 +249,21 @@ impl ReportQueue {
         let has_changes = episode.cycles > 0 || episode.peak > self.reported.level;
         if has_changes && self.can_queue(1, 0, now.moment) {
             let (active, severity) = (episode.peak.is_active(), episode.peak.severity());
-            self.push(AlarmReport::Chattering { cycles: episode.cycles, active, severity, value: self.value.clone() }, now);
+            self.push(
+                AlarmReport::Chattering {
+                    cycles: episode.cycles,
+                    active,
+                    severity,
+                    value: self.value.clone(),
+                },
+                now,
+            );
             self.reported.level = episode.peak;
-            self.episode = Some(ChatterEpisode { cycles: 0, peak: level, edge_at: episode.edge_at });
+            self.episode = Some(ChatterEpisode {
+                cycles: 0,
+                peak: level,
+                edge_at: episode.edge_at,
+            });
         }
     }
 
@@ -218,11 +275,15 @@ impl ReportQueue {
     fn push_all(&mut self, reports: Vec<AlarmReport>, now: Now) {
         for report in reports {
             match &report {
-                AlarmReport::Active { severity, .. } => self.reported.level = ConditionLevel::Active(*severity),
+                AlarmReport::Active { severity, .. } => {
+                    self.reported.level = ConditionLevel::Active(*severity)
+                }
                 AlarmReport::Clear { .. } => self.reported.level = ConditionLevel::Clear,
                 AlarmReport::Bad { .. } => self.reported.is_bad = true,
                 AlarmReport::Good => self.reported.is_bad = false,
-                AlarmReport::Suppressed(is_suppressed) => self.reported.is_suppressed = *is_suppressed,
+                AlarmReport::Suppressed(is_suppressed) => {
+                    self.reported.is_suppressed = *is_suppressed
+                }
                 AlarmReport::Chattering { .. } => {}
             }
             self.push(report, now);
@@ -232,7 +293,9 @@ impl ReportQueue {
     /// Queues a report with a timestamp that is later than those of all earlier reports.
     fn push(&mut self, report: AlarmReport, now: Now) {
         self.budget.spend(now.moment);
-        self.reported.reported_at = now.time.max(Timestamp(self.reported.reported_at.0.saturating_add(1)));
+        self.reported.reported_at = now
+            .time
+            .max(Timestamp(self.reported.reported_at.0.saturating_add(1)));
         self.queue.push_back((self.reported.reported_at, report));
     }
 }

@@ -1,7 +1,7 @@
 //! Runs the health checks of `labkeeper_ownership::health`, and acts on their findings.
 //!
-//! There are two tasks. [`check_node`] never reads the replicated state, so it still runs when the state machine hangs. [`check_site`]
-//! reads it, and reports alarms while this node is the leader.
+//! There are two tasks. [`check_node`] never reads the replicated state, so it still runs when the
+//! state machine hangs. [`check_site`] reads it, and reports alarms while this node is the leader.
 
 use crate::peers::Peers;
 use crate::segment::bus_registry::{self, BusRegistry};
@@ -9,7 +9,9 @@ use crate::segment::context::OwnerContext;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX};
 use labkeeper_model::NodeId;
-use labkeeper_ownership::health::{CHECK_EVERY, Handover, NodeHealth, Peer, PeerMap, Resources, SelfCheck, SiteCheck, less_healthy};
+use labkeeper_ownership::health::{
+    CHECK_EVERY, Handover, NodeHealth, Peer, PeerMap, Resources, SelfCheck, SiteCheck, less_healthy,
+};
 use labkeeper_proto::v1;
 use labkeeper_raft::{Cluster, HealthFindings, Role};
 use labkeeper_supervision::{ChildError, Context};
@@ -20,7 +22,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, timeout};
 
-/// How long a report or a leadership transfer may take. A later check repeats it if it is still needed.
+/// How long a report or a leadership transfer may take. A later check repeats it if it is still
+/// needed.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Linux's `ENFILE` and `EMFILE`: the system or the process has no file descriptor left.
 const OUT_OF_FILES: [i32; 2] = [23, 24];
@@ -37,8 +40,18 @@ impl Health {
     /// Returns the findings for the node's status.
     #[must_use]
     pub fn to_wire(&self) -> v1::NodeHealth {
-        let NodeHealth { stall, is_blocked, links, failed_segments } = self.local.lock().clone();
-        v1::NodeHealth { stall: stall.unwrap_or_default(), blocked: is_blocked, links, failed_segments }
+        let NodeHealth {
+            stall,
+            is_blocked,
+            links,
+            failed_segments,
+        } = self.local.lock().clone();
+        v1::NodeHealth {
+            stall: stall.unwrap_or_default(),
+            blocked: is_blocked,
+            links,
+            failed_segments,
+        }
     }
 
     /// Whether the disk or the state machine hangs, so that the process should be restarted.
@@ -53,19 +66,36 @@ impl Health {
     }
 }
 
-/// Checks this node until it is cancelled, and transfers leadership when another voter is healthier.
+/// Checks this node until it is cancelled, and transfers leadership when another voter is
+/// healthier.
 ///
 /// # Errors
 /// Never fails. The supervisor handles panics.
-pub async fn check_node(cluster: Cluster, peers: &Peers, health: &Health, lease: Duration, ctx: Context) -> Result<(), ChildError> {
+pub async fn check_node(
+    cluster: Cluster,
+    peers: &Peers,
+    health: &Health,
+    lease: Duration,
+    ctx: Context,
+) -> Result<(), ChildError> {
     let mut self_check = SelfCheck::new(lease);
     let mut handover = Handover::default();
     let mut ticks = ticks();
     ctx.ready();
-    while ctx.token().run_until_cancelled(ticks.tick()).await.is_some() {
-        let Some(me) = cluster.status().node_id else { continue };
+    while ctx
+        .token()
+        .run_until_cancelled(ticks.tick())
+        .await
+        .is_some()
+    {
+        let Some(me) = cluster.status().node_id else {
+            continue;
+        };
         let states = peers.states();
-        let others: PeerMap = states.iter().map(|state| (NodeId(state.node_id), peer_from_wire(state, me))).collect();
+        let others: PeerMap = states
+            .iter()
+            .map(|state| (NodeId(state.node_id), peer_from_wire(state, me)))
+            .collect();
         let resources = Resources {
             is_out_of_files: is_out_of_files(),
             is_link_flapping: peers.own_link.lock().check(),
@@ -73,7 +103,10 @@ pub async fn check_node(cluster: Cluster, peers: &Peers, health: &Health, lease:
         };
         let local_health = self_check.check(cluster.progress(), &others, resources);
         cluster.set_findings(HealthFindings {
-            blocked: local_health.stall.clone().filter(|_| local_health.is_blocked),
+            blocked: local_health
+                .stall
+                .clone()
+                .filter(|_| local_health.is_blocked),
             leader: states
                 .iter()
                 .filter(|state| state.role == Role::Leader.as_str())
@@ -81,7 +114,9 @@ pub async fn check_node(cluster: Cluster, peers: &Peers, health: &Health, lease:
                 .max(),
             less_healthy: less_healthy(&local_health, &others),
         });
-        health.is_hung.store(self_check.is_hung(), Ordering::Relaxed);
+        health
+            .is_hung
+            .store(self_check.is_hung(), Ordering::Relaxed);
         let before = std::mem::replace(&mut *health.local.lock(), local_health.clone());
         if let Some(to) = handover.check(&local_health, &others, &cluster.transfer_candidates()) {
             tokio::spawn(transfer(cluster.clone(), to, local_health.clone()));
@@ -96,25 +131,59 @@ pub async fn check_node(cluster: Cluster, peers: &Peers, health: &Health, lease:
 }
 
 async fn transfer(cluster: Cluster, to: NodeId, local_health: NodeHealth) {
-    tracing::warn!(to = to.0, stall = local_health.stall, links = local_health.links, "transferring leadership to a healthier node");
-    if !matches!(timeout(ATTEMPT_TIMEOUT, cluster.transfer(to)).await, Ok(Ok(_))) {
+    tracing::warn!(
+        to = to.0,
+        stall = local_health.stall,
+        links = local_health.links,
+        "transferring leadership to a healthier node"
+    );
+    if !matches!(
+        timeout(ATTEMPT_TIMEOUT, cluster.transfer(to)).await,
+        Ok(Ok(_))
+    ) {
         tracing::warn!(to = to.0, "the leadership transfer was not confirmed");
     }
 }
 
-/// Checks all nodes and segments until it is cancelled, and reports the alarms while this node is the leader.
+/// Checks all nodes and segments until it is cancelled, and reports the alarms while this node is
+/// the leader.
 ///
 /// # Errors
 /// Never fails. The supervisor handles panics.
 pub async fn check_site(owner: OwnerContext, ctx: Context) -> Result<(), ChildError> {
-    let OwnerContext { cluster, me, peers, health, lease_handle, bus_registry, .. } = owner;
+    let OwnerContext {
+        cluster,
+        me,
+        peers,
+        health,
+        lease_handle,
+        bus_registry,
+        ..
+    } = owner;
     let mut site_check = SiteCheck::default();
     let mut ticks = ticks();
     let mut reports = JoinSet::new();
     ctx.ready();
-    while ctx.token().run_until_cancelled(ticks.tick()).await.is_some() {
-        let mut all: PeerMap = peers.states().iter().map(|state| (NodeId(state.node_id), peer_from_wire(state, me))).collect();
-        all.insert(me, Peer { health: health.local.lock().clone(), applied: 0, reaches_us: true, polled: polled_segments(&bus_registry) });
+    while ctx
+        .token()
+        .run_until_cancelled(ticks.tick())
+        .await
+        .is_some()
+    {
+        let mut all: PeerMap = peers
+            .states()
+            .iter()
+            .map(|state| (NodeId(state.node_id), peer_from_wire(state, me)))
+            .collect();
+        all.insert(
+            me,
+            Peer {
+                health: health.local.lock().clone(),
+                applied: 0,
+                reaches_us: true,
+                polled: polled_segments(&bus_registry),
+            },
+        );
         let session = *lease_handle.session().borrow();
         let callers = peers.callers();
         while reports.try_join_next().is_some() {}
@@ -122,20 +191,32 @@ pub async fn check_site(owner: OwnerContext, ctx: Context) -> Result<(), ChildEr
         let changes = cluster.read(|machine| {
             site_check.check(machine, me, session, &all, &callers);
             cluster.set_unreported_outage(site_check.unreported_outage(machine));
-            if may_report { site_check.changes(machine, &all) } else { vec![] }
+            if may_report {
+                site_check.changes(machine, &all)
+            } else {
+                vec![]
+            }
         });
         let Some(session) = session else { continue };
         for alarm_reports in changes.chunks(SYSTEM_REPORTS_MAX) {
             let cluster = cluster.clone();
-            let report = AlarmCommand::ReportSystem { node: me, session, reports: alarm_reports.to_vec() };
-            reports.spawn(async move { cluster.propose(LogCommand::Alarm(report), Instant::now() + ATTEMPT_TIMEOUT).await });
+            let report = AlarmCommand::ReportSystem {
+                node: me,
+                session,
+                reports: alarm_reports.to_vec(),
+            };
+            reports.spawn(async move {
+                cluster
+                    .propose(LogCommand::Alarm(report), Instant::now() + ATTEMPT_TIMEOUT)
+                    .await
+            });
         }
     }
     Ok(())
 }
 
-/// Returns the check interval. Ticks that a stalled process has missed are skipped, because each check must represent time in which the
-/// process was running.
+/// Returns the check interval. Ticks that a stalled process has missed are skipped, because each
+/// check must represent time in which the process was running.
 fn ticks() -> Interval {
     let mut ticks = interval(CHECK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -143,23 +224,53 @@ fn ticks() -> Interval {
 }
 
 fn peer_from_wire(state: &v1::GetNodeStateResponse, me: NodeId) -> Peer {
-    // Versions before 0.3 report only which of their own outgoing calls fail, so their link count is derived from that.
-    let reached = state.members.len().saturating_sub(1 + state.unreached.len());
-    let derived_health = || v1::NodeHealth { links: u32::try_from(reached).unwrap_or(0), ..Default::default() };
-    let v1::NodeHealth { stall, blocked, links, failed_segments } = state.health.clone().unwrap_or_else(derived_health);
+    // Versions before 0.3 report only which of their own outgoing calls fail, so their link count
+    // is derived from that.
+    let reached = state
+        .members
+        .len()
+        .saturating_sub(1 + state.unreached.len());
+    let derived_health = || v1::NodeHealth {
+        links: u32::try_from(reached).unwrap_or(0),
+        ..Default::default()
+    };
+    let v1::NodeHealth {
+        stall,
+        blocked,
+        links,
+        failed_segments,
+    } = state.health.clone().unwrap_or_else(derived_health);
     Peer {
-        health: NodeHealth { stall: (!stall.is_empty()).then_some(stall), is_blocked: blocked, links, failed_segments },
+        health: NodeHealth {
+            stall: (!stall.is_empty()).then_some(stall),
+            is_blocked: blocked,
+            links,
+            failed_segments,
+        },
         applied: state.applied_index,
         reaches_us: !state.unreached.contains(&me.0),
-        polled: state.devices_online.iter().filter(|(_, online)| **online > 0).map(|(segment, _)| segment.clone()).collect(),
+        polled: state
+            .devices_online
+            .iter()
+            .filter(|(_, online)| **online > 0)
+            .map(|(segment, _)| segment.clone())
+            .collect(),
     }
 }
 
 fn polled_segments(bus_registry: &BusRegistry) -> BTreeSet<String> {
     let buses = bus_registry.lock();
-    buses.iter().filter(|(_, bus)| bus.read_stats(bus_registry::devices_online) > 0).map(|(key, _)| key.segment.clone()).collect()
+    buses
+        .iter()
+        .filter(|(_, bus)| bus.read_stats(bus_registry::devices_online) > 0)
+        .map(|(key, _)| key.segment.clone())
+        .collect()
 }
 
 fn is_out_of_files() -> bool {
-    std::fs::File::open("/dev/null").is_err_and(|error| error.raw_os_error().is_some_and(|code| OUT_OF_FILES.contains(&code)))
+    std::fs::File::open("/dev/null").is_err_and(|error| {
+        error
+            .raw_os_error()
+            .is_some_and(|code| OUT_OF_FILES.contains(&code))
+    })
 }

@@ -1,4 +1,5 @@
-//! The device side of a node: the async tasks that execute the decisions of `labkeeper_ownership`, and the samples and status of all nodes.
+//! The device side of a node: the async tasks that execute the decisions of `labkeeper_ownership`,
+//! and the samples and status of all nodes.
 //!
 //! ```text
 //!  lease       session ──► handle ◄── checked just before each write       leader: expires sessions, reviews placement
@@ -37,7 +38,9 @@ pub use labkeeper_ownership::earlier_trips::may_have_been_made_safe;
 /// Connections to driver hosts, outside a bus.
 pub mod driver_hosts {
     pub use labkeeper_drivers::DriverError;
-    pub use labkeeper_drivers::python::{HostDeployment, HostLogin, HostPackage, HostProgress, PAIRING_CODE_PREFIX, PAIRING_PREFIX};
+    pub use labkeeper_drivers::python::{
+        HostDeployment, HostLogin, HostPackage, HostProgress, PAIRING_CODE_PREFIX, PAIRING_PREFIX,
+    };
 }
 
 /// The types with which the API reads a device whose tags a user is choosing.

@@ -1,7 +1,9 @@
-//! The owner's side of a client's read. It measures tags, or returns latest samples that are not older than the last write to their tags.
+//! The owner's side of a client's read. It measures tags, or returns latest samples that are not
+//! older than the last write to their tags.
 //!
-//! A node answers only while its lease is valid, so no other node can have written to the device. The exception is read-only polling,
-//! which keeps values visible without a quorum. Another node may then have written, so every requested tag is read again.
+//! A node answers only while its lease is valid, so no other node can have written to the device.
+//! The exception is read-only polling, which keeps values visible without a quorum. Another node
+//! may then have written, so every requested tag is read again.
 
 use crate::segment::bus_registry::{BusKey, BusRegistry};
 use crate::telemetry::device_message;
@@ -14,11 +16,16 @@ use labkeeper_proto::v1;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// Reads tags through this node's buses, and returns one sample for each. The quality `not_yet_read` means that a retry may succeed.
+/// Reads tags through this node's buses, and returns one sample for each. The quality
+/// `not_yet_read` means that a retry may succeed.
 ///
 /// # Errors
 /// Returns the reason if this node controls none of the devices.
-pub async fn read_owned(site: &SiteSpec, buses: &BusRegistry, request: &v1::ReadOwnedRequest) -> Result<v1::ReadOwnedResponse, String> {
+pub async fn read_owned(
+    site: &SiteSpec,
+    buses: &BusRegistry,
+    request: &v1::ReadOwnedRequest,
+) -> Result<v1::ReadOwnedResponse, String> {
     let until = Instant::now() + Duration::from_millis(request.wait_ms_max.into());
     let mut paths = vec![];
     for tag in &request.tags {
@@ -35,25 +42,51 @@ pub async fn read_owned(site: &SiteSpec, buses: &BusRegistry, request: &v1::Read
         return Err(refusals.pop().unwrap_or_default());
     }
     let by_device = join_all(reads).await;
-    let samples = (0u32..).zip(by_device.into_iter().flatten()).map(|(id, measured)| {
-        let why = measured.quality_message.map(|message| device_message::sanitize(&message).to_string()).unwrap_or_default();
-        v1::OwnedSample { id, sample: Some((&measured.sample).into()), why, unreliable: false }
-    });
-    Ok(v1::ReadOwnedResponse { samples: samples.collect() })
+    let samples = (0u32..)
+        .zip(by_device.into_iter().flatten())
+        .map(|(id, measured)| {
+            let why = measured
+                .quality_message
+                .map(|message| device_message::sanitize(&message).to_string())
+                .unwrap_or_default();
+            v1::OwnedSample {
+                id,
+                sample: Some((&measured.sample).into()),
+                why,
+                unreliable: false,
+            }
+        });
+    Ok(v1::ReadOwnedResponse {
+        samples: samples.collect(),
+    })
 }
 
 fn find_bus(site: &SiteSpec, buses: &BusRegistry, path: &TagPath) -> Result<BusHandle, String> {
-    let key = site.tag(path).map(|(device, _)| BusKey { segment: path.segment().to_owned(), address: device.address.clone() });
-    let bus = key.and_then(|key| buses.lock().get(&key).cloned()).ok_or_else(|| format!("there is no connection to {}", path.device()))?;
+    let key = site.tag(path).map(|(device, _)| BusKey {
+        segment: path.segment().to_owned(),
+        address: device.address.clone(),
+    });
+    let bus = key
+        .and_then(|key| buses.lock().get(&key).cloned())
+        .ok_or_else(|| format!("there is no connection to {}", path.device()))?;
     check_lease(&bus)?;
     Ok(bus)
 }
 
 fn check_lease(bus: &BusHandle) -> Result<(), String> {
-    if bus.is_read_only() { Ok(()) } else { bus.check_lease() }
+    if bus.is_read_only() {
+        Ok(())
+    } else {
+        bus.check_lease()
+    }
 }
 
-async fn read_device(bus: Result<BusHandle, String>, paths: &[TagPath], is_fresh: bool, until: Instant) -> Vec<Measured> {
+async fn read_device(
+    bus: Result<BusHandle, String>,
+    paths: &[TagPath],
+    is_fresh: bool,
+    until: Instant,
+) -> Vec<Measured> {
     let bus = match bus {
         Ok(bus) => bus,
         Err(reason) => return vec![bad(BadReason::NotYetRead, reason); paths.len()],
@@ -68,24 +101,35 @@ async fn read_device(bus: Result<BusHandle, String>, paths: &[TagPath], is_fresh
     let failure = match (check_lease(&bus), outcome) {
         (Ok(()), Ok(Ok(measured))) => return measured,
         (Ok(()), Ok(Err(error))) => bad(BadReason::NotYetRead, error.to_string()),
-        (Ok(()), Err(_)) => bad(BadReason::Timeout, format!("{device} was not read before the request's timeout")),
+        (Ok(()), Err(_)) => bad(
+            BadReason::Timeout,
+            format!("{device} was not read before the request's timeout"),
+        ),
         (Err(reason), _) => bad(BadReason::NotYetRead, reason),
     };
     vec![failure; tags.len()]
 }
 
-/// Returns the latest samples. A tag that was written after its last reading is read again. If that takes too long, its sample is stale.
-async fn read_after_writes(bus: &BusHandle, device: &str, tags: &[&str], until: Instant) -> Vec<Measured> {
+/// Returns the latest samples. A tag that was written after its last reading is read again. If that
+/// takes too long, its sample is stale.
+async fn read_after_writes(
+    bus: &BusHandle,
+    device: &str,
+    tags: &[&str],
+    until: Instant,
+) -> Vec<Measured> {
     let mut latest = vec![];
     let mut outdated_places = vec![];
     let mut outdated_tags = vec![];
     for (place, tag) in tags.iter().enumerate() {
-        let (mut measured, is_outdated) =
-            bus.last_reading(device, tag).unwrap_or_else(|| (bad(BadReason::NotYetRead, String::new()), false));
+        let (mut measured, is_outdated) = bus
+            .last_reading(device, tag)
+            .unwrap_or_else(|| (bad(BadReason::NotYetRead, String::new()), false));
         if is_outdated || bus.is_read_only() {
             if measured.sample.quality == Quality::Good {
                 measured.sample.quality = Quality::Uncertain(UncertainReason::Stale);
-                measured.quality_message = Some("the tag may have been written since this reading".into());
+                measured.quality_message =
+                    Some("the tag may have been written since this reading".into());
             }
             outdated_places.push(place);
             outdated_tags.push(*tag);
@@ -105,5 +149,12 @@ async fn read_after_writes(bus: &BusHandle, device: &str, tags: &[&str], until: 
 }
 
 fn bad(reason: BadReason, message: String) -> Measured {
-    Measured { sample: Sample { time: clock::now(), value: None, quality: Quality::Bad(reason) }, quality_message: Some(message) }
+    Measured {
+        sample: Sample {
+            time: clock::now(),
+            value: None,
+            quality: Quality::Bad(reason),
+        },
+        quality_message: Some(message),
+    }
 }

@@ -1,4 +1,5 @@
-//! Tracks the newest epoch that has been claimed for each segment. It does no I/O; [`super::state_file`] stores it in this format:
+//! Tracks the newest epoch that has been claimed for each segment. It does no I/O;
+//! [`super::state_file`] stores it in this format:
 //!
 //! ```text
 //! labkeeper-gate 1
@@ -12,8 +13,8 @@ use std::fmt::Write as _;
 
 /// The first line of the state file.
 const HEADER: &str = "labkeeper-gate 1";
-/// Maximum number of segments. A device belongs to one segment, but may have been moved a few times. More segments than this indicate a
-/// faulty or hostile client.
+/// Maximum number of segments. A device belongs to one segment, but may have been moved a few
+/// times. More segments than this indicate a faulty or hostile client.
 const SEGMENTS_MAX: usize = 64;
 
 /// The newest claim of each segment.
@@ -31,7 +32,8 @@ pub(super) enum ClaimVerdict {
     Known,
     /// A newer epoch is known.
     Stale { newest: Epoch },
-    /// Another node has the same epoch, or there are too many segments. Both indicate a serious fault.
+    /// Another node has the same epoch, or there are too many segments. Both indicate a serious
+    /// fault.
     Refused(&'static str),
 }
 
@@ -39,7 +41,9 @@ impl EpochTable {
     /// Decides whether to admit a claim, without changing the table.
     pub(super) fn evaluate(&self, claim: &Claim) -> ClaimVerdict {
         match self.newest.get(&claim.segment) {
-            Some(known) if claim.epoch < known.epoch => ClaimVerdict::Stale { newest: known.epoch },
+            Some(known) if claim.epoch < known.epoch => ClaimVerdict::Stale {
+                newest: known.epoch,
+            },
             Some(known) if claim.epoch > known.epoch => ClaimVerdict::Newer,
             Some(known) if claim.node == known.node => ClaimVerdict::Known,
             Some(_) => ClaimVerdict::Refused("another node has this epoch"),
@@ -81,7 +85,8 @@ impl EpochTable {
         }
         let mut epochs = Self::default();
         for (n, line) in lines.enumerate() {
-            let claim = Claim::parse_fields(line).map_err(|reason| format!("line {}: {reason}", n + 2))?;
+            let claim =
+                Claim::parse_fields(line).map_err(|reason| format!("line {}: {reason}", n + 2))?;
             epochs.newest.insert(claim.segment.clone(), claim);
         }
         Ok(epochs)
@@ -93,32 +98,68 @@ mod tests {
     use super::*;
 
     fn claim(segment: &str, epoch: Epoch, node: &str) -> Claim {
-        Claim::parse_fields(&format!("segment={segment} epoch={epoch} node={node}")).expect("a claim")
+        Claim::parse_fields(&format!("segment={segment} epoch={epoch} node={node}"))
+            .expect("a claim")
     }
 
     #[test]
     fn epochs_only_increase_and_belong_to_one_node() {
         let epochs = EpochTable::default().with(&claim("cryo", Epoch(7), "a"));
-        assert_eq!(epochs.evaluate(&claim("cryo", Epoch(8), "b")), ClaimVerdict::Newer);
-        assert_eq!(epochs.evaluate(&claim("cryo", Epoch(7), "a")), ClaimVerdict::Known);
-        assert_eq!(epochs.evaluate(&claim("cryo", Epoch(6), "a")), ClaimVerdict::Stale { newest: Epoch(7) });
-        assert!(matches!(epochs.evaluate(&claim("cryo", Epoch(7), "b")), ClaimVerdict::Refused(_)));
-        assert_eq!(epochs.evaluate(&claim("hall", Epoch(1), "b")), ClaimVerdict::Newer, "each segment has its own epochs");
+        assert_eq!(
+            epochs.evaluate(&claim("cryo", Epoch(8), "b")),
+            ClaimVerdict::Newer
+        );
+        assert_eq!(
+            epochs.evaluate(&claim("cryo", Epoch(7), "a")),
+            ClaimVerdict::Known
+        );
+        assert_eq!(
+            epochs.evaluate(&claim("cryo", Epoch(6), "a")),
+            ClaimVerdict::Stale { newest: Epoch(7) }
+        );
+        assert!(matches!(
+            epochs.evaluate(&claim("cryo", Epoch(7), "b")),
+            ClaimVerdict::Refused(_)
+        ));
+        assert_eq!(
+            epochs.evaluate(&claim("hall", Epoch(1), "b")),
+            ClaimVerdict::Newer,
+            "each segment has its own epochs"
+        );
     }
 
     #[test]
     fn number_of_segments_is_limited() {
-        let full = (0..64).fold(EpochTable::default(), |epochs, n| epochs.with(&claim(&format!("s{n}"), Epoch(1), "a")));
-        assert!(matches!(full.evaluate(&claim("s64", Epoch(1), "a")), ClaimVerdict::Refused(_)));
-        assert_eq!(full.evaluate(&claim("s63", Epoch(2), "a")), ClaimVerdict::Newer);
+        let full = (0..64).fold(EpochTable::default(), |epochs, n| {
+            epochs.with(&claim(&format!("s{n}"), Epoch(1), "a"))
+        });
+        assert!(matches!(
+            full.evaluate(&claim("s64", Epoch(1), "a")),
+            ClaimVerdict::Refused(_)
+        ));
+        assert_eq!(
+            full.evaluate(&claim("s63", Epoch(2), "a")),
+            ClaimVerdict::Newer
+        );
     }
 
     #[test]
     fn table_round_trips_and_corruption_is_detected() {
-        let epochs = EpochTable::default().with(&claim("cryo", Epoch(7), "a")).with(&claim("hall", Epoch::MAX, "b"));
-        assert_eq!(epochs.to_text(), "labkeeper-gate 1\nsegment=cryo epoch=7 node=a\nsegment=hall epoch=18446744073709551615 node=b\n");
+        let epochs = EpochTable::default()
+            .with(&claim("cryo", Epoch(7), "a"))
+            .with(&claim("hall", Epoch::MAX, "b"));
+        assert_eq!(
+            epochs.to_text(),
+            "labkeeper-gate 1\nsegment=cryo epoch=7 node=a\nsegment=hall epoch=18446744073709551615 node=b\n"
+        );
         assert_eq!(EpochTable::parse(&epochs.to_text()), Ok(epochs));
-        assert_eq!(EpochTable::parse(""), Err("line 1 is not \"labkeeper-gate 1\"".into()));
-        assert_eq!(EpochTable::parse("labkeeper-gate 1\nsegment=cryo epoch=x node=a\n"), Err("line 2: no epoch".into()));
+        assert_eq!(
+            EpochTable::parse(""),
+            Err("line 1 is not \"labkeeper-gate 1\"".into())
+        );
+        assert_eq!(
+            EpochTable::parse("labkeeper-gate 1\nsegment=cryo epoch=x node=a\n"),
+            Err("line 2: no epoch".into())
+        );
     }
 }

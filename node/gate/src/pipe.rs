@@ -1,13 +1,15 @@
-//! Forwards bytes in both directions between a node and the device, for as long as the node has the turn (the permission to send).
+//! Forwards bytes in both directions between a node and the device, for as long as the node has the
+//! turn (the permission to send).
 //!
-//! Each direction has one chunk in flight, so a side that does not read slows only its own peer. The bytes are not inspected.
+//! Each direction has one chunk in flight, so a side that does not read slows only its own peer.
+//! The bytes are not inspected.
 
 use super::turn::{SendError, Turn, Turns};
 use std::io;
 use tokio::net::TcpStream;
 
-/// The chunk size. It exceeds any Modbus frame (260 bytes), so that a request is not split. The single active connection has two such
-/// buffers.
+/// The chunk size. It exceeds any Modbus frame (260 bytes), so that a request is not split. The
+/// single active connection has two such buffers.
 const CHUNK_BYTES: usize = 4096;
 
 /// A byte stream to a device: a TCP connection or a serial port.
@@ -40,7 +42,12 @@ impl From<io::Error> for CloseReason {
 }
 
 /// Forwards bytes until the connection ends.
-pub(super) async fn forward(node: &TcpStream, device: &impl ByteStream, turns: &Turns, turn: Turn) -> CloseReason {
+pub(super) async fn forward(
+    node: &TcpStream,
+    device: &impl ByteStream,
+    turns: &Turns,
+    turn: Turn,
+) -> CloseReason {
     let ended = tokio::select! {
         ended = to_device(node, device, turns, turn) => ended,
         ended = to_node(device, node) => ended,
@@ -50,7 +57,12 @@ pub(super) async fn forward(node: &TcpStream, device: &impl ByteStream, turns: &
     }
 }
 
-async fn to_device(node: &TcpStream, device: &impl ByteStream, turns: &Turns, turn: Turn) -> Result<CloseReason, CloseReason> {
+async fn to_device(
+    node: &TcpStream,
+    device: &impl ByteStream,
+    turns: &Turns,
+    turn: Turn,
+) -> Result<CloseReason, CloseReason> {
     let mut chunk = [0; CHUNK_BYTES];
     loop {
         let length = node.receive(&mut chunk).await?;

@@ -14,7 +14,10 @@ use super::settings::LineSettings;
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 use rustix::io::Errno;
-use rustix::termios::{ControlModes, OptionalActions, QueueSelector, ioctl_tiocexcl, ioctl_tiocnxcl, tcflush, tcgetattr, tcsetattr};
+use rustix::termios::{
+    ControlModes, OptionalActions, QueueSelector, ioctl_tiocexcl, ioctl_tiocnxcl, tcflush,
+    tcgetattr, tcsetattr,
+};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -23,12 +26,14 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// How long to wait for the response to a request whose sender has disconnected. It is five times the 100 ms response time of a slow unit.
+/// How long to wait for the response to a request whose sender has disconnected. It is five times
+/// the 100 ms response time of a slow unit.
 const RESPONSE_START_TIMEOUT: Duration = Duration::from_millis(500);
-/// The idle time after which a response has certainly ended. USB adapters buffer bytes for up to 16 ms.
+/// The idle time after which a response has certainly ended. USB adapters buffer bytes for up to
+/// 16 ms.
 const RESPONSE_END_IDLE: Duration = Duration::from_millis(20);
-/// Maximum wait for an idle line, because some devices never stop sending. It covers the start of a response plus 263 bytes at 9600 baud.
-/// For comparison, a connecting node times out after 2 s.
+/// Maximum wait for an idle line, because some devices never stop sending. It covers the start of a
+/// response plus 263 bytes at 9600 baud. For comparison, a connecting node times out after 2 s.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// The reason why a serial port cannot be opened.
@@ -93,7 +98,8 @@ enum LineActivity {
 }
 
 impl SerialPort {
-    /// Returns the port in `open_port`, or opens it if there is none or it has hung up. Discards all data of earlier connections.
+    /// Returns the port in `open_port`, or opens it if there is none or it has hung up. Discards
+    /// all data of earlier connections.
     ///
     /// # Errors
     /// Returns [`PortError`] if the port cannot be opened. `open_port` is then `None`.
@@ -102,17 +108,23 @@ impl SerialPort {
         path: &Path,
         settings: LineSettings,
     ) -> Result<&'a Self, PortError> {
-        let alive = open_port.take().filter(|port| tcflush(&port.file, QueueSelector::OFlush).is_ok());
+        let alive = open_port
+            .take()
+            .filter(|port| tcflush(&port.file, QueueSelector::OFlush).is_ok());
         let port = open_port.insert(alive.map_or_else(|| Self::open(path, settings), Ok)?);
         port.drain_until_idle().await;
         Ok(port)
     }
 
     fn open(path: &Path, settings: LineSettings) -> Result<Self, PortError> {
-        let file = rustix::fs::open(path, OFlags::RDWR | OFlags::NOCTTY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?;
+        let file = rustix::fs::open(
+            path,
+            OFlags::RDWR | OFlags::NOCTTY | OFlags::NONBLOCK | OFlags::CLOEXEC,
+            Mode::empty(),
+        )?;
         let mut modes = tcgetattr(&file)?;
-        // Lock before changing any setting, which would disturb another user of the port. `flock` also applies to root, and `TIOCEXCL` also
-        // stops programs that take no lock.
+        // Lock before changing any setting, which would disturb another user of the port. `flock`
+        // also applies to root, and `TIOCEXCL` also stops programs that take no lock.
         flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         ioctl_tiocexcl(&file)?;
         modes.make_raw();
@@ -121,17 +133,25 @@ impl SerialPort {
         modes.set_speed(settings.baud)?;
         tcflush(&file, QueueSelector::IOFlush)?;
         tcsetattr(&file, OptionalActions::Now, &modes)?;
-        // `tcsetattr` succeeds if it has applied any of the settings. A virtual port works without them, so a difference is no error.
+        // `tcsetattr` succeeds if it has applied any of the settings. A virtual port works without
+        // them, so a difference is no error.
         let applied = tcgetattr(&file)?;
-        let ignored = settings.differences(applied.output_speed(), applied.control_modes).join(", ");
+        let ignored = settings
+            .differences(applied.output_speed(), applied.control_modes)
+            .join(", ");
         if !ignored.is_empty() {
             let remedy = "check that the adapter supports the settings in --line";
             tracing::warn!(port = %path.display(), ignored, remedy, "the serial port did not apply all settings");
         }
-        Ok(Self { file: register(file)?, gap: settings.gap(), last_activity: Mutex::new(LineActivity::Received(Instant::now())) })
+        Ok(Self {
+            file: register(file)?,
+            gap: settings.gap(),
+            last_activity: Mutex::new(LineActivity::Received(Instant::now())),
+        })
     }
 
-    /// Discards input until the line is idle, because a serial response does not identify its request.
+    /// Discards input until the line is idle, because a serial response does not identify its
+    /// request.
     async fn drain_until_idle(&self) {
         let deadline = Instant::now() + DRAIN_TIMEOUT;
         while Instant::now() < deadline {
@@ -140,14 +160,20 @@ impl SerialPort {
                 LineActivity::Sent(at) => idle_at.max(at + RESPONSE_START_TIMEOUT),
                 LineActivity::Received(_) => idle_at,
             };
-            if !matches!(timeout_at(until.min(deadline), self.receive(&mut [0; 256])).await, Ok(Ok(1..))) {
+            if !matches!(
+                timeout_at(until.min(deadline), self.receive(&mut [0; 256])).await,
+                Ok(Ok(1..))
+            ) {
                 return;
             }
         }
     }
 }
 
-#[expect(deprecated, reason = "the replacement is unsafe because the descriptor must stay open and unchanged, which `OwnedFd` guarantees")]
+#[expect(
+    deprecated,
+    reason = "the replacement is unsafe because the descriptor must stay open and unchanged, which `OwnedFd` guarantees"
+)]
 fn register(file: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     AsyncFd::new(file)
 }
@@ -164,7 +190,8 @@ impl ByteStream for SerialPort {
         Ok(length)
     }
 
-    /// Waits for the inter-frame gap after a response. There is no gap between the parts of one request.
+    /// Waits for the inter-frame gap after a response. There is no gap between the parts of one
+    /// request.
     async fn wait_writable(&self) -> io::Result<()> {
         let last = *self.last_activity.lock();
         if let LineActivity::Received(at) = last {
@@ -174,15 +201,17 @@ impl ByteStream for SerialPort {
     }
 
     fn try_send(&self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.file.try_io(Interest::WRITABLE, |file| Ok(rustix::io::write(file, bytes)?))?;
+        let sent = self.file.try_io(Interest::WRITABLE, |file| {
+            Ok(rustix::io::write(file, bytes)?)
+        })?;
         *self.last_activity.lock() = LineActivity::Sent(Instant::now());
         Ok(sent)
     }
 }
 
 impl Drop for SerialPort {
-    /// Discards the output queue, because closing the port would otherwise block until the queue is sent. Both calls fail on an unplugged
-    /// port, but such a port needs neither.
+    /// Discards the output queue, because closing the port would otherwise block until the queue is
+    /// sent. Both calls fail on an unplugged port, but such a port needs neither.
     fn drop(&mut self) {
         let _ = tcflush(&self.file, QueueSelector::OFlush);
         let _ = ioctl_tiocnxcl(&self.file);

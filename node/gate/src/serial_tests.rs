@@ -27,7 +27,13 @@ impl FakeInstrument {
         let mut incoming = vec![];
         let mut chunk = [0; 4096];
         while incoming.last() != Some(&last) {
-            let length = self.0.async_io(Interest::READABLE, |end| Ok(rustix::io::read(end, &mut chunk)?)).await.unwrap();
+            let length = self
+                .0
+                .async_io(Interest::READABLE, |end| {
+                    Ok(rustix::io::read(end, &mut chunk)?)
+                })
+                .await
+                .unwrap();
             incoming.extend(&chunk[..length]);
         }
         incoming
@@ -43,7 +49,11 @@ impl Drop for FakeInstrument {
 async fn start_gate(line: &str) -> (tempfile::TempDir, FakeInstrument, SocketAddr) {
     let dir = tempfile::tempdir().unwrap();
     let instrument = FakeInstrument::plug(&dir.path().join("tty"));
-    let gate = Gate::open(GateOptions::serial(&instrument.1, line.parse().unwrap()), &dir.path().join("state")).unwrap();
+    let gate = Gate::open(
+        GateOptions::serial(&instrument.1, line.parse().unwrap()),
+        &dir.path().join("state"),
+    )
+    .unwrap();
     gate.open_port().await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -53,7 +63,9 @@ async fn start_gate(line: &str) -> (tempfile::TempDir, FakeInstrument, SocketAdd
 
 async fn claim(gate: SocketAddr, epoch: u64) -> (BufReader<TcpStream>, String) {
     let mut node = BufReader::new(TcpStream::connect(gate).await.unwrap());
-    node.write_all(format!("LABKEEPER-GATE/1 segment=cryo epoch={epoch} node=a\n").as_bytes()).await.unwrap();
+    node.write_all(format!("LABKEEPER-GATE/1 segment=cryo epoch={epoch} node=a\n").as_bytes())
+        .await
+        .unwrap();
     let mut response = String::new();
     node.read_line(&mut response).await.unwrap();
     (node, response)
@@ -77,7 +89,11 @@ async fn all_bytes_pass_unchanged_and_the_frame_gap_is_kept() {
     assert_eq!(all, received);
     node.write_all(&all).await.unwrap();
     assert_eq!(instrument.receive_until(255).await, all);
-    assert!(responded.elapsed() >= Duration::from_millis(128), "3.5 characters at 300 baud, not {:?}", responded.elapsed());
+    assert!(
+        responded.elapsed() >= Duration::from_millis(128),
+        "3.5 characters at 300 baud, not {:?}",
+        responded.elapsed()
+    );
 }
 
 #[tokio::test]
@@ -86,14 +102,24 @@ async fn queued_output_of_the_previous_owner_is_discarded() {
     let instrument = FakeInstrument::plug(&dir.path().join("tty"));
     let mut held = None;
     let settings = "9600,8N1".parse().unwrap();
-    let port = SerialPort::open_and_drain(&mut held, &instrument.1, settings).await.unwrap();
+    let port = SerialPort::open_and_drain(&mut held, &instrument.1, settings)
+        .await
+        .unwrap();
     port.wait_writable().await.unwrap();
     let queued: usize = std::iter::from_fn(|| port.try_send(&[b'o'; 1024]).ok()).sum();
-    let port = SerialPort::open_and_drain(&mut held, &instrument.1, settings).await.unwrap();
-    let send = port.file.async_io(Interest::WRITABLE, |file| Ok(rustix::io::write(file, b"n")?));
+    let port = SerialPort::open_and_drain(&mut held, &instrument.1, settings)
+        .await
+        .unwrap();
+    let send = port.file.async_io(Interest::WRITABLE, |file| {
+        Ok(rustix::io::write(file, b"n")?)
+    });
     let (_, incoming) = tokio::join!(send, instrument.receive_until(b'n'));
     // The other end of a pseudo-terminal buffers 4 kB on its own. Those bytes count as delivered.
-    assert!(queued > 8_000 && incoming.len() <= 4_097, "{} of {queued} bytes arrived", incoming.len());
+    assert!(
+        queued > 8_000 && incoming.len() <= 4_097,
+        "{} of {queued} bytes arrived",
+        incoming.len()
+    );
 }
 
 #[tokio::test]
@@ -120,7 +146,13 @@ async fn unplugged_port_is_reported_and_reopened_when_it_returns() {
     drop(instrument);
     for _ in 0..2 {
         let response = claim(gate, 1).await.1;
-        assert!(response.starts_with(&format!("DOWN {}: the serial port is not connected; plug it in", path.display())), "{response}");
+        assert!(
+            response.starts_with(&format!(
+                "DOWN {}: the serial port is not connected; plug it in",
+                path.display()
+            )),
+            "{response}"
+        );
         let instrument = FakeInstrument::plug(&path);
         let mut node = connect_admitted(gate, 1).await;
         node.write_all(b"back!").await.unwrap();
@@ -136,6 +168,15 @@ async fn second_gate_cannot_open_or_reconfigure_the_port() {
     let open = |path: &Path| SerialPort::open(path, "300,8N1".parse().unwrap());
     assert!(matches!(open(&instrument.1), Err(PortError::InUse)));
     let modes = tcgetattr(&instrument.0).unwrap();
-    assert_eq!((modes.output_speed(), modes.control_modes.contains(ControlModes::CSTOPB)), (19_200, true));
-    assert!(matches!(open(&dir.path().join("state.lock")), Err(PortError::NotSerialPort)));
+    assert_eq!(
+        (
+            modes.output_speed(),
+            modes.control_modes.contains(ControlModes::CSTOPB)
+        ),
+        (19_200, true)
+    );
+    assert!(matches!(
+        open(&dir.path().join("state.lock")),
+        Err(PortError::NotSerialPort)
+    ));
 }

@@ -1,8 +1,9 @@
-//! The gate's TCP server. It accepts connections, reads their claims, and admits one connection at a time.
+//! The gate's TCP server. It accepts connections, reads their claims, and admits one connection at
+//! a time.
 //!
-//! Claims are decided one after another, under a lock that is held from the verdict until the earlier connection has closed. The state
-//! file, the turn and the responses therefore always agree. The lock is held during a disk write and a connection reset, both of which
-//! finish.
+//! Claims are decided one after another, under a lock that is held from the verdict until the
+//! earlier connection has closed. The state file, the turn and the responses therefore always
+//! agree. The lock is held during a disk write and a connection reset, both of which finish.
 
 use super::claim::{Claim, LINE_BYTES_MAX};
 use super::epoch_table::{ClaimVerdict, EpochTable};
@@ -24,10 +25,11 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-/// Maximum number of connections whose claim is undecided. There are only a few nodes, and a claim takes at most a second. Further
-/// connections wait in the kernel's backlog.
+/// Maximum number of connections whose claim is undecided. There are only a few nodes, and a claim
+/// takes at most a second. Further connections wait in the kernel's backlog.
 const WAITING_MAX: usize = 32;
-/// The pause after `accept` fails. The process is then out of file descriptors, and retrying at once would only waste CPU time.
+/// The pause after `accept` fails. The process is then out of file descriptors, and retrying at
+/// once would only waste CPU time.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The device behind a gate.
@@ -71,11 +73,15 @@ impl GateOptions {
         Self::with_default_timeouts(GateTarget::Serial(path.into(), settings))
     }
 
-    /// Uses the default timeouts. A node times out after two seconds. Receiving the claim and connecting to the device each normally take
-    /// less than half of that.
+    /// Uses the default timeouts. A node times out after two seconds. Receiving the claim and
+    /// connecting to the device each normally take less than half of that.
     const fn with_default_timeouts(device: GateTarget) -> Self {
         let second = Duration::from_secs(1);
-        Self { device, claim_timeout: second, connect_timeout: second }
+        Self {
+            device,
+            claim_timeout: second,
+            connect_timeout: second,
+        }
     }
 }
 
@@ -85,7 +91,8 @@ pub struct Gate {
     options: GateOptions,
     turns: Turns,
     claims: Mutex<ClaimState>,
-    /// The serial port stays open between connections, because closing it drops DTR, which restarts some instruments.
+    /// The serial port stays open between connections, because closing it drops DTR, which restarts
+    /// some instruments.
     port: Mutex<Option<SerialPort>>,
     /// Held by the admitted connection to a TCP device.
     address_check: Mutex<AddressCheck>,
@@ -132,8 +139,18 @@ impl Gate {
         for claim in epochs.claims() {
             tracing::info!("loaded claim: {claim}");
         }
-        let claims = Mutex::new(ClaimState { epochs, state_file: Arc::new(state_file), admitted: None });
-        Ok(Self { options, turns: Turns::default(), claims, port: Mutex::default(), address_check: Mutex::default() })
+        let claims = Mutex::new(ClaimState {
+            epochs,
+            state_file: Arc::new(state_file),
+            admitted: None,
+        });
+        Ok(Self {
+            options,
+            turns: Turns::default(),
+            claims,
+            port: Mutex::default(),
+            address_check: Mutex::default(),
+        })
     }
 
     /// Opens the serial port before the first claim, if the gate has one.
@@ -160,7 +177,9 @@ impl Gate {
             // Reap finished tasks. The loop is bounded by the number of accepted connections.
             while connections.try_join_next().is_some() {}
             // The semaphore is never closed.
-            let Ok(permit) = waiting.clone().acquire_owned().await else { return };
+            let Ok(permit) = waiting.clone().acquire_owned().await else {
+                return;
+            };
             match listener.accept().await {
                 Ok((node, peer)) => {
                     let gate = self.clone();
@@ -177,7 +196,8 @@ impl Gate {
         }
     }
 
-    /// Handles one connection from its claim to its end, and returns a description of the outcome for the log.
+    /// Handles one connection from its claim to its end, and returns a description of the outcome
+    /// for the log.
     async fn handle_connection(&self, mut node: TcpStream, on_decided: impl FnOnce()) -> String {
         let claim = match timeout(self.options.claim_timeout, read_claim(&mut node)).await {
             Ok(Ok(claim)) => claim,
@@ -189,17 +209,25 @@ impl Gate {
         match decision {
             Ok(admission) => {
                 tracing::info!("admitted: {claim}");
-                let outcome = self.serve_admitted(node, admission.turn, &admission.cancel).await;
+                let outcome = self
+                    .serve_admitted(node, admission.turn, &admission.cancel)
+                    .await;
                 // The sockets are closed, so the next claim may proceed.
                 drop(admission.closed);
                 format!("{claim}: {outcome}")
             }
-            Err(Refusal::Stale(newest)) => format!("{claim}: {}", reject(node, format!("STALE epoch={newest}\n")).await),
-            Err(Refusal::Bad(reason)) => format!("{claim}: {}", reject(node, format!("BAD {reason}\n")).await),
+            Err(Refusal::Stale(newest)) => format!(
+                "{claim}: {}",
+                reject(node, format!("STALE epoch={newest}\n")).await
+            ),
+            Err(Refusal::Bad(reason)) => {
+                format!("{claim}: {}", reject(node, format!("BAD {reason}\n")).await)
+            }
         }
     }
 
-    /// Decides a claim. On success, the claim is on disk, it has the turn, and all earlier connections are closed.
+    /// Decides a claim. On success, the claim is on disk, it has the turn, and all earlier
+    /// connections are closed.
     async fn decide(&self, claim: &Claim) -> Result<Admission, Refusal> {
         let mut claims = self.claims.lock().await;
         match claims.epochs.evaluate(claim) {
@@ -208,32 +236,55 @@ impl Gate {
             ClaimVerdict::Known => {}
             ClaimVerdict::Newer => {
                 let (epochs, state_file) = (claims.epochs.with(claim), claims.state_file.clone());
-                let saved = tokio::task::spawn_blocking(move || state_file.save(&epochs).map(|()| epochs)).await;
-                let save_failed = |reason: String| Refusal::Bad(format!("this gate cannot save its state: {reason}").replace('\n', " "));
-                claims.epochs = saved.map_err(|error| save_failed(error.to_string()))?.map_err(|error| save_failed(error.to_string()))?;
+                let saved =
+                    tokio::task::spawn_blocking(move || state_file.save(&epochs).map(|()| epochs))
+                        .await;
+                let save_failed = |reason: String| {
+                    Refusal::Bad(
+                        format!("this gate cannot save its state: {reason}").replace('\n', " "),
+                    )
+                };
+                claims.epochs = saved
+                    .map_err(|error| save_failed(error.to_string()))?
+                    .map_err(|error| save_failed(error.to_string()))?;
             }
         }
         let turn = self.turns.next();
         if let Some(earlier) = claims.admitted.take() {
             earlier.cancel.cancel();
-            // Completes with an error when the sender is dropped, which happens when the sockets are closed.
+            // Completes with an error when the sender is dropped, which happens when the sockets
+            // are closed.
             let _ = earlier.closed.await;
         }
         let (closed, is_closed) = oneshot::channel();
         let cancel = CancellationToken::new();
-        claims.admitted = Some(ConnectionHandle { cancel: cancel.clone(), closed: is_closed });
-        Ok(Admission { turn, cancel, closed })
+        claims.admitted = Some(ConnectionHandle {
+            cancel: cancel.clone(),
+            closed: is_closed,
+        });
+        Ok(Admission {
+            turn,
+            cancel,
+            closed,
+        })
     }
 
-    /// Connects an admitted node to the device, until one of them closes the connection or a newer claim is admitted.
-    async fn serve_admitted(&self, node: TcpStream, turn: Turn, cancel: &CancellationToken) -> String {
+    /// Connects an admitted node to the device, until one of them closes the connection or a newer
+    /// claim is admitted.
+    async fn serve_admitted(
+        &self,
+        node: TcpStream,
+        turn: Turn,
+        cancel: &CancellationToken,
+    ) -> String {
         let ended = tokio::select! {
             ended = self.connect_and_forward(&node, turn) => ended,
             () = cancel.cancelled() => Ok(CloseReason::Superseded),
         };
         match ended {
             Ok(CloseReason::Superseded) => {
-                // Reset the connection, so that the node notices at once and no queued data reaches it late.
+                // Reset the connection, so that the node notices at once and no queued data reaches
+                // it late.
                 if let Err(error) = node.set_zero_linger() {
                     tracing::debug!("a superseded connection is closed without a reset: {error}");
                 }
@@ -242,47 +293,80 @@ impl Gate {
             Ok(CloseReason::ByNode) => "closed by the node".to_owned(),
             Ok(CloseReason::ByDevice) => "closed by the device".to_owned(),
             Ok(CloseReason::Broken(error)) => format!("connection failed: {error}"),
-            Err(error) => format!("cannot connect to the device at {}: {error}", self.options.device),
+            Err(error) => format!(
+                "cannot connect to the device at {}: {error}",
+                self.options.device
+            ),
         }
     }
 
     async fn connect_and_forward(&self, node: &TcpStream, turn: Turn) -> io::Result<CloseReason> {
         match &self.options.device {
             GateTarget::Tcp(address) => self.forward_tcp(node, address, turn).await,
-            GateTarget::Serial(path, settings) => self.forward_serial(node, path, *settings, turn).await,
+            GateTarget::Serial(path, settings) => {
+                self.forward_serial(node, path, *settings, turn).await
+            }
         }
     }
 
-    /// Forwards to a TCP device. The connection ends if its address proves to be outdated, because another device may have it.
-    async fn forward_tcp(&self, node: &TcpStream, address: &str, turn: Turn) -> io::Result<CloseReason> {
+    /// Forwards to a TCP device. The connection ends if its address proves to be outdated, because
+    /// another device may have it.
+    async fn forward_tcp(
+        &self,
+        node: &TcpStream,
+        address: &str,
+        turn: Turn,
+    ) -> io::Result<CloseReason> {
         let mut check = self.address_check.lock().await;
         check.begin(address).await;
-        let device = timeout(self.options.connect_timeout, connect(address, self.options.connect_timeout)).await??;
+        let device = timeout(
+            self.options.connect_timeout,
+            connect(address, self.options.connect_timeout),
+        )
+        .await??;
         tokio::select! {
             ended = self.forward(node, &device, turn) => ended,
             () = check.wait_until_outdated() => Ok(CloseReason::Broken(io::Error::other("the device's host name has a new address"))),
         }
     }
 
-    /// Forwards to the serial port. An unplugged port is only reopened on the next claim, so the nodes' backoff limits the retry rate.
-    async fn forward_serial(&self, node: &TcpStream, path: &Path, settings: LineSettings, turn: Turn) -> io::Result<CloseReason> {
+    /// Forwards to the serial port. An unplugged port is only reopened on the next claim, so the
+    /// nodes' backoff limits the retry rate.
+    async fn forward_serial(
+        &self,
+        node: &TcpStream,
+        path: &Path,
+        settings: LineSettings,
+        turn: Turn,
+    ) -> io::Result<CloseReason> {
         let mut held = self.port.lock().await;
         let ended = match SerialPort::open_and_drain(&mut held, path, settings).await {
             Ok(port) => self.forward(node, port, turn).await?,
             Err(error) => {
-                send_all(node, format!("DOWN {}: {error}; {}\n", path.display(), error.remedy()).as_bytes()).await?;
+                send_all(
+                    node,
+                    format!("DOWN {}: {error}; {}\n", path.display(), error.remedy()).as_bytes(),
+                )
+                .await?;
                 return Err(io::Error::other(error));
             }
         };
         if matches!(ended, CloseReason::ByDevice) {
-            // Close the port. If it stayed open, the kernel would give the adapter a different number when it is plugged in again.
+            // Close the port. If it stayed open, the kernel would give the adapter a different
+            // number when it is plugged in again.
             *held = None;
         }
         Ok(ended)
     }
 
-    async fn forward(&self, node: &TcpStream, device: &impl ByteStream, turn: Turn) -> io::Result<CloseReason> {
-        // A newer claim may have taken the turn in the meantime. This connection must then not receive OK.
+    async fn forward(
+        &self,
+        node: &TcpStream,
+        device: &impl ByteStream,
+        turn: Turn,
+    ) -> io::Result<CloseReason> {
+        // A newer claim may have taken the turn in the meantime. This connection must then not
+        // receive OK.
         if !self.turns.is_current(turn) {
             return Ok(CloseReason::Superseded);
         }
@@ -304,11 +388,19 @@ async fn read_claim(node: &mut TcpStream) -> Result<Claim, String> {
     }
 }
 
-/// Connects with zero linger. Any close, including kill -9 of the gate, then resets the connection and discards the kernel's queue.
+/// Connects with zero linger. Any close, including kill -9 of the gate, then resets the connection
+/// and discards the kernel's queue.
 async fn connect(address: &str, connect_timeout: Duration) -> io::Result<TcpStream> {
-    let mut last_error = io::Error::new(io::ErrorKind::InvalidInput, "the host name resolves to no address");
+    let mut last_error = io::Error::new(
+        io::ErrorKind::InvalidInput,
+        "the host name resolves to no address",
+    );
     for address in resolver::resolve(address, connect_timeout).await? {
-        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        let socket = if address.is_ipv4() {
+            TcpSocket::new_v4()?
+        } else {
+            TcpSocket::new_v6()?
+        };
         socket.set_zero_linger()?;
         socket.set_nodelay(true)?;
         match socket.connect(address).await {
@@ -331,8 +423,8 @@ async fn send_all(node: &TcpStream, mut bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Sends a rejection and closes the connection. Writing a few bytes to an empty queue never blocks, and a node that has disconnected is
-/// ignored.
+/// Sends a rejection and closes the connection. Writing a few bytes to an empty queue never blocks,
+/// and a node that has disconnected is ignored.
 async fn reject(mut node: TcpStream, text: String) -> String {
     if node.write_all(text.as_bytes()).await.is_ok() {
         let _ = node.shutdown().await;

@@ -1,4 +1,5 @@
-//! Parses serial line settings in the notation of device manuals: `9600,8E1`. It does not access a port.
+//! Parses serial line settings in the notation of device manuals: `9600,8E1`. It does not access a
+//! port.
 
 use rustix::termios::{ControlModes, InputModes};
 use std::str::FromStr;
@@ -6,7 +7,8 @@ use std::time::Duration;
 
 /// The supported baud rates, from a teleprinter to the fastest USB adapter.
 const BAUD: std::ops::RangeInclusive<u32> = 50..=12_000_000;
-/// The inter-frame gap that Modbus requires above 19200 baud, where 3.5 characters would be shorter.
+/// The inter-frame gap that Modbus requires above 19200 baud, where 3.5 characters would be
+/// shorter.
 const GAP_MIN: Duration = Duration::from_micros(1_750);
 
 /// The baud rate, character frame and handshake of a serial line.
@@ -20,7 +22,8 @@ pub struct LineSettings {
 }
 
 impl LineSettings {
-    /// Returns the gap between two frames: 3.5 characters, for example 3.5 x 11 bits / 9600 baud = 4.0 ms.
+    /// Returns the gap between two frames: 3.5 characters, for example 3.5 x 11 bits / 9600 baud =
+    /// 4.0 ms.
     pub(super) fn gap(self) -> Duration {
         (Duration::from_millis(3_500) * self.bits / self.baud).max(GAP_MIN)
     }
@@ -29,14 +32,21 @@ impl LineSettings {
     pub(super) fn differences(self, baud: u32, control: ControlModes) -> Vec<&'static str> {
         let differs = |mask: ControlModes| (control & mask) != (self.control & mask);
         let checks = [
-            // An adapter reports the rate that its divider gives. A receiver tolerates a difference of 2%.
+            // An adapter reports the rate that its divider gives. A receiver tolerates a difference
+            // of 2%.
             ("baud rate", baud.abs_diff(self.baud) > self.baud / 50),
             ("data bits", differs(ControlModes::CSIZE)),
-            ("parity", differs(ControlModes::PARENB | ControlModes::PARODD)),
+            (
+                "parity",
+                differs(ControlModes::PARENB | ControlModes::PARODD),
+            ),
             ("stop bits", differs(ControlModes::CSTOPB)),
             ("rtscts", differs(ControlModes::CRTSCTS)),
         ];
-        checks.into_iter().filter_map(|(name, is_different)| is_different.then_some(name)).collect()
+        checks
+            .into_iter()
+            .filter_map(|(name, is_different)| is_different.then_some(name))
+            .collect()
     }
 }
 
@@ -45,11 +55,16 @@ impl FromStr for LineSettings {
 
     /// Parses `9600,8E1`, and the variants in manuals such as `9600 8-E-1` and `9600/8/e/1`.
     fn from_str(text: &str) -> Result<Self, String> {
-        let error = |problem: &str| format!("{problem}; write it like 9600,8E1 or 115200,8N1,rtscts");
+        let error =
+            |problem: &str| format!("{problem}; write it like 9600,8E1 or 115200,8N1,rtscts");
         let text = text.trim().to_ascii_lowercase();
         let mut parts = text.split([',', ' ', '-', '/']);
-        let baud = parts.next().and_then(|baud| baud.parse().ok()).filter(|baud| BAUD.contains(baud));
-        let baud = baud.ok_or_else(|| error("the baud rate must be a number from 50 to 12000000"))?;
+        let baud = parts
+            .next()
+            .and_then(|baud| baud.parse().ok())
+            .filter(|baud| BAUD.contains(baud));
+        let baud =
+            baud.ok_or_else(|| error("the baud rate must be a number from 50 to 12000000"))?;
         let mut rest = parts.flat_map(str::chars);
         let (data_bits, data) = match rest.next() {
             Some('7') => (7, ControlModes::CS7),
@@ -59,7 +74,11 @@ impl FromStr for LineSettings {
         let (parity_bits, parity, parity_check) = match rest.next() {
             Some('n') => (0, ControlModes::empty(), InputModes::empty()),
             Some('e') => (1, ControlModes::PARENB, InputModes::INPCK),
-            Some('o') => (1, ControlModes::PARENB | ControlModes::PARODD, InputModes::INPCK),
+            Some('o') => (
+                1,
+                ControlModes::PARENB | ControlModes::PARODD,
+                InputModes::INPCK,
+            ),
             _ => return Err(error("the parity must be N, E or O")),
         };
         let (stop_bits, stop) = match rest.next() {
@@ -89,8 +108,14 @@ mod tests {
     #[test]
     fn settings_that_a_port_did_not_apply_are_named() {
         let port = ControlModes::CS8 | ControlModes::CREAD;
-        assert_eq!(line("9600,7O1").differences(9_600, port), ["data bits", "parity"]);
-        assert_eq!(line("115200,8N2,rtscts").differences(9_600, port), ["baud rate", "stop bits", "rtscts"]);
+        assert_eq!(
+            line("9600,7O1").differences(9_600, port),
+            ["data bits", "parity"]
+        );
+        assert_eq!(
+            line("115200,8N2,rtscts").differences(9_600, port),
+            ["baud rate", "stop bits", "rtscts"]
+        );
         assert!(line("115200,8N1").differences(115_384, port).is_empty());
     }
 
@@ -103,10 +128,20 @@ mod tests {
         for text in ["9600 8-E-1", "9600/8/e/1", " 9600, 8, E, 1 "] {
             assert_eq!(line(text), line("9600,8E1"), "{text}");
         }
-        assert_eq!(line("9600,8E1").control, ControlModes::CS8 | ControlModes::PARENB);
-        let all = ControlModes::CS7 | ControlModes::PARENB | ControlModes::PARODD | ControlModes::CSTOPB | ControlModes::CRTSCTS;
+        assert_eq!(
+            line("9600,8E1").control,
+            ControlModes::CS8 | ControlModes::PARENB
+        );
+        let all = ControlModes::CS7
+            | ControlModes::PARENB
+            | ControlModes::PARODD
+            | ControlModes::CSTOPB
+            | ControlModes::CRTSCTS;
         assert_eq!(line("57600,7O2,RTS/CTS").control, all);
-        assert_eq!(line("300,8N1,xonxoff").input, InputModes::IXON | InputModes::IXOFF);
+        assert_eq!(
+            line("300,8N1,xonxoff").input,
+            InputModes::IXON | InputModes::IXOFF
+        );
     }
 
     #[test]
@@ -120,12 +155,18 @@ mod tests {
             ("9600,8N1,dtr", "handshake"),
         ];
         for (text, part) in cases {
-            assert!(text.parse::<LineSettings>().unwrap_err().contains(part), "{text}");
+            assert!(
+                text.parse::<LineSettings>().unwrap_err().contains(part),
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn frames_are_three_and_a_half_characters_apart() {
-        assert_eq!(["9600,8E1", "19200,8E1", "38400,8E1"].map(|text| line(text).gap().as_micros()), [4_010, 2_005, 1_750]);
+        assert_eq!(
+            ["9600,8E1", "19200,8E1", "38400,8E1"].map(|text| line(text).gap().as_micros()),
+            [4_010, 2_005, 1_750]
+        );
     }
 }

@@ -1,11 +1,12 @@
-//! The gate's state file, which stores the epoch table. It is replaced atomically, so a power failure leaves either the old or the new
-//! content.
+//! The gate's state file, which stores the epoch table. It is replaced atomically, so a power
+//! failure leaves either the old or the new content.
 //!
 //! ```text
 //! write FILE.new ──► fsync it ──► rename it to FILE ──► fsync the directory
 //! ```
 //!
-//! A lock on `FILE.lock` keeps a second gate from using the same file. Two gates would overwrite each other's epochs.
+//! A lock on `FILE.lock` keeps a second gate from using the same file. Two gates would overwrite
+//! each other's epochs.
 
 use super::epoch_table::EpochTable;
 use std::fs::{File, TryLockError};
@@ -44,18 +45,44 @@ impl StateFile {
     /// Returns [`StateFileError`] if the file is inaccessible, in use or corrupt.
     pub(super) fn open(path: &Path) -> Result<(Self, EpochTable), StateFileError> {
         let lock_path = with_suffix(path, "lock");
-        let lock = File::create(&lock_path).map_err(|source| StateFileError::Io { path: lock_path.clone(), source })?;
+        let lock = File::create(&lock_path).map_err(|source| StateFileError::Io {
+            path: lock_path.clone(),
+            source,
+        })?;
         match lock.try_lock() {
             Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(StateFileError::InUse { path: path.to_owned() }),
-            Err(TryLockError::Error(source)) => return Err(StateFileError::Io { path: lock_path, source }),
+            Err(TryLockError::WouldBlock) => {
+                return Err(StateFileError::InUse {
+                    path: path.to_owned(),
+                });
+            }
+            Err(TryLockError::Error(source)) => {
+                return Err(StateFileError::Io {
+                    path: lock_path,
+                    source,
+                });
+            }
         }
         let epochs = match std::fs::read_to_string(path) {
-            Ok(text) => EpochTable::parse(&text).map_err(|what| StateFileError::Corrupt { path: path.to_owned(), what })?,
+            Ok(text) => EpochTable::parse(&text).map_err(|what| StateFileError::Corrupt {
+                path: path.to_owned(),
+                what,
+            })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => EpochTable::default(),
-            Err(source) => return Err(StateFileError::Io { path: path.to_owned(), source }),
+            Err(source) => {
+                return Err(StateFileError::Io {
+                    path: path.to_owned(),
+                    source,
+                });
+            }
         };
-        Ok((Self { path: path.to_owned(), _lock: lock }, epochs))
+        Ok((
+            Self {
+                path: path.to_owned(),
+                _lock: lock,
+            },
+            epochs,
+        ))
     }
 
     /// Replaces the file's content. The new content is durable when this returns.
@@ -63,7 +90,11 @@ impl StateFile {
     /// # Errors
     /// Returns the I/O error. The file then has either the old or the new content.
     pub(super) fn save(&self, epochs: &EpochTable) -> Result<(), StateFileError> {
-        self.replace(epochs.to_text().as_bytes()).map_err(|source| StateFileError::Io { path: self.path.clone(), source })
+        self.replace(epochs.to_text().as_bytes())
+            .map_err(|source| StateFileError::Io {
+                path: self.path.clone(),
+                source,
+            })
     }
 
     fn replace(&self, bytes: &[u8]) -> io::Result<()> {
@@ -73,7 +104,11 @@ impl StateFile {
         file.sync_all()?;
         std::fs::rename(&temp_path, &self.path)?;
         // A path without a directory is relative to the working directory.
-        let dir = self.path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let dir = self
+            .path
+            .parent()
+            .filter(|dir| !dir.as_os_str().is_empty())
+            .unwrap_or(Path::new("."));
         File::open(dir)?.sync_all()
     }
 }
@@ -91,7 +126,9 @@ mod tests {
     use crate::claim::Claim;
 
     fn epoch_table(epoch: u64) -> EpochTable {
-        EpochTable::default().with(&Claim::parse_fields(&format!("segment=cryo epoch={epoch} node=a")).expect("a claim"))
+        EpochTable::default().with(
+            &Claim::parse_fields(&format!("segment=cryo epoch={epoch} node=a")).expect("a claim"),
+        )
     }
 
     #[test]
@@ -101,7 +138,9 @@ mod tests {
         let (state_file, initial) = StateFile::open(&path).expect("a file");
         assert_eq!(initial, EpochTable::default());
         for epoch in [1, 7] {
-            state_file.save(&epoch_table(epoch)).expect("the file is saved");
+            state_file
+                .save(&epoch_table(epoch))
+                .expect("the file is saved");
         }
         drop(state_file);
         assert_eq!(StateFile::open(&path).expect("the file").1, epoch_table(7));
@@ -112,13 +151,22 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("gate.state");
         let first = StateFile::open(&path).expect("a file");
-        assert!(matches!(StateFile::open(&path), Err(StateFileError::InUse { .. })));
+        assert!(matches!(
+            StateFile::open(&path),
+            Err(StateFileError::InUse { .. })
+        ));
         drop(first);
         // A temporary file from an interrupted write is ignored.
         std::fs::write(with_suffix(&path, "new"), "labkeeper-gate 1\nsegm").expect("a file");
         assert!(StateFile::open(&path).is_ok());
         std::fs::write(&path, "labkeeper-gate 1\nsegm").expect("a file");
-        assert!(matches!(StateFile::open(&path), Err(StateFileError::Corrupt { .. })));
-        assert!(matches!(StateFile::open(&dir.path().join("no/such/dir")), Err(StateFileError::Io { .. })));
+        assert!(matches!(
+            StateFile::open(&path),
+            Err(StateFileError::Corrupt { .. })
+        ));
+        assert!(matches!(
+            StateFile::open(&dir.path().join("no/such/dir")),
+            Err(StateFileError::Io { .. })
+        ));
     }
 }

@@ -1,9 +1,10 @@
-//! Tracks which connection may send to the device. This permission is called the turn, and only the most recently admitted connection has
-//! it.
+//! Tracks which connection may send to the device. This permission is called the turn, and only the
+//! most recently admitted connection has it.
 //!
-//! One lock protects both the turn and its use. A thread holds the lock while it writes to the kernel, and revoking the turn waits for that
-//! write. After [`Turns::next`] has returned, no byte of an earlier connection is written. The write does not block, so the lock is held
-//! for microseconds.
+//! One lock protects both the turn and its use. A thread holds the lock while it writes to the
+//! kernel, and revoking the turn waits for that write. After [`Turns::next`] has returned, no byte
+//! of an earlier connection is written. The write does not block, so the lock is held for
+//! microseconds.
 
 use super::pipe::ByteStream;
 use parking_lot::Mutex;
@@ -36,11 +37,17 @@ impl Turns {
         Turn(*newest)
     }
 
-    /// Writes as many bytes to the device as the kernel accepts without blocking, if this connection still has the turn.
+    /// Writes as many bytes to the device as the kernel accepts without blocking, if this
+    /// connection still has the turn.
     ///
     /// # Errors
     /// Fails if the connection has lost its turn, or if the write fails or would block.
-    pub(super) fn try_send(&self, turn: Turn, device: &impl ByteStream, bytes: &[u8]) -> Result<usize, SendError> {
+    pub(super) fn try_send(
+        &self,
+        turn: Turn,
+        device: &impl ByteStream,
+        bytes: &[u8],
+    ) -> Result<usize, SendError> {
         let newest = self.newest.lock();
         if *newest != turn.0 {
             return Err(SendError::Superseded);
@@ -48,7 +55,8 @@ impl Turns {
         device.try_send(bytes).map_err(SendError::Io)
     }
 
-    /// Returns whether this connection still has the turn. It may lose the turn immediately afterwards.
+    /// Returns whether this connection still has the turn. It may lose the turn immediately
+    /// afterwards.
     pub(super) fn is_current(&self, turn: Turn) -> bool {
         *self.newest.lock() == turn.0
     }
@@ -63,16 +71,31 @@ mod tests {
     #[tokio::test]
     async fn only_the_newest_turn_sends() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let device = TcpStream::connect(listener.local_addr().expect("an address")).await.expect("a connection");
+        let device = TcpStream::connect(listener.local_addr().expect("an address"))
+            .await
+            .expect("a connection");
         let (mut served, _) = listener.accept().await.expect("a connection");
         device.writable().await.expect("the socket is writable");
         let turns = Turns::default();
         let first = turns.next();
-        assert_eq!(turns.try_send(first, &device, b"one").expect("the connection has the turn"), 3);
+        assert_eq!(
+            turns
+                .try_send(first, &device, b"one")
+                .expect("the connection has the turn"),
+            3
+        );
         let second = turns.next();
-        assert!(matches!(turns.try_send(first, &device, b"late"), Err(SendError::Superseded)));
+        assert!(matches!(
+            turns.try_send(first, &device, b"late"),
+            Err(SendError::Superseded)
+        ));
         assert!(!turns.is_current(first) && turns.is_current(second));
-        assert_eq!(turns.try_send(second, &device, b"two").expect("the connection has the turn"), 3);
+        assert_eq!(
+            turns
+                .try_send(second, &device, b"two")
+                .expect("the connection has the turn"),
+            3
+        );
         drop(device);
         let mut received = vec![];
         served.read_to_end(&mut received).await.expect("bytes");

@@ -1,7 +1,7 @@
 //! Limits the threads that one kind of blocking call can occupy.
 //!
-//! A blocking call continues when its caller gives up. Retries against a hung disk would therefore use up all blocking threads of a
-//! runtime, which consensus and the drivers also need.
+//! A blocking call continues when its caller gives up. Retries against a hung disk would therefore
+//! use up all blocking threads of a runtime, which consensus and the drivers also need.
 
 use std::io;
 use tokio::sync::Semaphore;
@@ -21,7 +21,10 @@ impl ThreadLimit {
     ///
     /// # Errors
     /// Fails if `work` fails or panics.
-    pub async fn run<T: Send + 'static>(&'static self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    pub async fn run<T: Send + 'static>(
+        &'static self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let permit = self.0.acquire().await.map_err(io::Error::other)?;
         let running = spawn_blocking(move || {
             let _permit = permit;

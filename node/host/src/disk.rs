@@ -5,11 +5,11 @@ use std::io::{Result, Seek as _, Write as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Maximum number of writes. If one sync in a hundred is slow, 50 writes detect that with a probability of 40 %. A disk that is always slow
-/// is detected at once.
+/// Maximum number of writes. If one sync in a hundred is slow, 50 writes detect that with a
+/// probability of 40 %. A disk that is always slow is detected at once.
 const WRITES_MAX: usize = 50;
-/// Time limit for the measurement, not counting the write in progress. It allows 40 ms for each of 50 writes, which is the most that the
-/// default timing tolerates.
+/// Time limit for the measurement, not counting the write in progress. It allows 40 ms for each of
+/// 50 writes, which is the most that the default timing tolerates.
 const MEASURE_MAX: Duration = Duration::from_secs(2);
 /// The data of one write: one page, like most log entries.
 const PAGE: [u8; 4096] = [0x5a; 4096];
@@ -47,7 +47,10 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let slowest = slowest_sync(dir.path()).expect("a measurement");
         assert!(slowest > Duration::ZERO);
-        assert_eq!(std::fs::read_dir(dir.path()).expect("a directory").count(), 0);
+        assert_eq!(
+            std::fs::read_dir(dir.path()).expect("a directory").count(),
+            0
+        );
         assert!(slowest_sync(&dir.path().join("missing")).is_err());
     }
 }

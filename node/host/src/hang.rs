@@ -1,12 +1,15 @@
-//! Measures how long the calls to the host's services have been blocked, so that an alarm can name a service that hangs.
+//! Measures how long the calls to the host's services have been blocked, so that an alarm can name
+//! a service that hangs.
 
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-/// For tests only. `LABKEEPER_HANG_DIR` names a directory. A service hangs while that directory has a file with the service's name.
-static HANG_DIR: LazyLock<Option<PathBuf>> = LazyLock::new(|| std::env::var_os("LABKEEPER_HANG_DIR").map(PathBuf::from));
+/// For tests only. `LABKEEPER_HANG_DIR` names a directory. A service hangs while that directory has
+/// a file with the service's name.
+static HANG_DIR: LazyLock<Option<PathBuf>> =
+    LazyLock::new(|| std::env::var_os("LABKEEPER_HANG_DIR").map(PathBuf::from));
 /// How often a simulated hang checks its file. This is much shorter than any step of a test.
 const HANG_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -28,12 +31,19 @@ pub struct Service {
 
 impl Service {
     const fn new(name: &'static str, hung_after: Duration) -> Self {
-        Self { name, hung_after, calls: Mutex::new(Vec::new()) }
+        Self {
+            name,
+            hung_after,
+            calls: Mutex::new(Vec::new()),
+        }
     }
 
     /// Makes a call that may block forever. It must not run on a thread of an async runtime.
     pub fn call<T>(&self, work: impl FnOnce() -> T) -> T {
-        let call = RunningCall { service: self, started: Instant::now() };
+        let call = RunningCall {
+            service: self,
+            started: Instant::now(),
+        };
         self.calls.lock().push(call.started);
         simulate(self.name);
         work()
@@ -42,7 +52,10 @@ impl Service {
     /// Returns whether a running call has taken too long.
     #[must_use]
     pub fn is_hung(&self, now: Instant) -> bool {
-        self.calls.lock().iter().any(|started| now.saturating_duration_since(*started) >= self.hung_after)
+        self.calls
+            .lock()
+            .iter()
+            .any(|started| now.saturating_duration_since(*started) >= self.hung_after)
     }
 }
 
@@ -68,7 +81,10 @@ pub(crate) fn is_simulated() -> bool {
 
 /// Blocks while a test makes the service hang.
 pub(crate) fn simulate(service: &str) {
-    while HANG_DIR.as_ref().is_some_and(|dir| dir.join(service).exists()) {
+    while HANG_DIR
+        .as_ref()
+        .is_some_and(|dir| dir.join(service).exists())
+    {
         std::thread::sleep(HANG_POLL_INTERVAL);
     }
 }
@@ -85,7 +101,10 @@ mod tests {
         service.call(|| {
             service.call(|| ());
             assert!(!service.is_hung(before + limit / 2));
-            assert!(service.is_hung(Instant::now() + limit), "a quick call must not hide a slow one");
+            assert!(
+                service.is_hung(Instant::now() + limit),
+                "a quick call must not hide a slow one"
+            );
         });
         assert!(!service.is_hung(Instant::now() + limit));
     }

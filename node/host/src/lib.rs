@@ -1,4 +1,5 @@
-//! The host's services for a Labkeeper process: clocks, shutdown signals, logging, name look-ups and certificate checks.
+//! The host's services for a Labkeeper process: clocks, shutdown signals, logging, name look-ups
+//! and certificate checks.
 
 mod blocking;
 pub mod clock;
@@ -20,5 +21,6 @@ pub use start_error::StartError;
 /// The software version, as it is displayed and compared between nodes.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The environment variable through which the demo passes the URL of its control endpoint to the nodes that it starts.
+/// The environment variable through which the demo passes the URL of its control endpoint to the
+/// nodes that it starts.
 pub const DEMO_URL_ENV: &str = "LABKEEPER_DEMONSTRATION";

@@ -14,7 +14,10 @@ pub struct StartError {
 impl StartError {
     #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self {
+            code,
+            message: message.into(),
+        }
     }
 
     /// Returns the error for a programming mistake in how the process is assembled.
@@ -26,7 +29,14 @@ impl StartError {
 
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}: {}; {}", self.code, self.code.name(), self.message, self.code.remedy())
+        write!(
+            f,
+            "{} {}: {}; {}",
+            self.code,
+            self.code.name(),
+            self.message,
+            self.code.remedy()
+        )
     }
 }
 

@@ -1,11 +1,14 @@
 //! Verifies the certificate of a server outside the site, such as a broker or a database.
 //!
-//! The certificate must be signed by a trusted CA, or be one of the trusted certificates itself. The second case covers a self-signed
-//! certificate from `openssl req -x509`. That has the CA flag, which rustls rejects in a server's certificate.
+//! The certificate must be signed by a trusted CA, or be one of the trusted certificates itself.
+//! The second case covers a self-signed certificate from `openssl req -x509`. That has the CA flag,
+//! which rustls rejects in a server's certificate.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
@@ -33,13 +36,24 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// `is_tolerated` selects the errors to ignore in a certificate that is itself trusted. rustls checks the validity period before the CA
-    /// flag and the issuer, so their errors do not hide an expiry.
+    /// `is_tolerated` selects the errors to ignore in a certificate that is itself trusted. rustls
+    /// checks the validity period before the CA flag and the issuer, so their errors do not hide an
+    /// expiry.
     #[must_use]
-    pub fn new(verification: Verification, trusted: Vec<CertificateDer<'static>>, is_tolerated: fn(&Error) -> bool) -> Self {
+    pub fn new(
+        verification: Verification,
+        trusted: Vec<CertificateDer<'static>>,
+        is_tolerated: fn(&Error) -> bool,
+    ) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
-        Self { verification, trusted, is_tolerated, roots, algorithms: ring::default_provider().signature_verification_algorithms }
+        Self {
+            verification,
+            trusted,
+            is_tolerated,
+            roots,
+            algorithms: ring::default_provider().signature_verification_algorithms,
+        }
     }
 
     /// Returns whether any of the trusted certificates could be parsed.
@@ -48,12 +62,18 @@ impl Verifier {
         !self.roots.is_empty()
     }
 
-    /// Returns the configuration of a client that uses this verifier, and has no certificate of its own.
+    /// Returns the configuration of a client that uses this verifier, and has no certificate of its
+    /// own.
     #[must_use]
     pub fn into_config(self) -> ClientConfig {
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-        let builder = builder.with_safe_default_protocol_versions().expect("ring supports the default versions");
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(self)).with_no_client_auth()
+        let builder = builder
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default versions");
+        builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(self))
+            .with_no_client_auth()
     }
 }
 
@@ -70,8 +90,17 @@ impl ServerCertVerifier for Verifier {
             return Ok(ServerCertVerified::assertion());
         }
         let parsed = ParsedCertificate::try_from(certificate)?;
-        if let Err(error) = verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all) {
-            let is_trusted = self.trusted.iter().any(|trusted| trusted[..] == certificate[..]);
+        if let Err(error) = verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &self.roots,
+            intermediates,
+            now,
+            self.algorithms.all,
+        ) {
+            let is_trusted = self
+                .trusted
+                .iter()
+                .any(|trusted| trusted[..] == certificate[..]);
             if !is_trusted || !(self.is_tolerated)(&error) {
                 return Err(error);
             }

@@ -1,5 +1,5 @@
-//! Sends data to other systems: alarm notifications ([`notify`]), tag values to MQTT ([`publish`]) and to EPICS clients
-//! ([`epics`]), and history to databases (`sinks`).
+//! Sends data to other systems: alarm notifications ([`notify`]), tag values to MQTT ([`publish`])
+//! and to EPICS clients ([`epics`]), and history to databases (`sinks`).
 //!
 //! The node runs each of them as a supervised task. Device control does not depend on any of them.
 

@@ -1,5 +1,5 @@
-//! Executes one action from the replicated state on its device at most once, under any failure. This state machine does no I/O, and the
-//! caller supplies the time.
+//! Executes one action from the replicated state on its device at most once, under any failure.
+//! This state machine does no I/O, and the caller supplies the time.
 //!
 //! ```text
 //!              probe configured        mark            intent committed
@@ -13,21 +13,27 @@
 //!                                                                              └─► else, or no counter:       unknown
 //! ```
 //!
-//! The *probe* is a counter in the device that counts executed actions. The *mark* is its value before the write.
+//! The *probe* is a counter in the device that counts executed actions. The *mark* is its value
+//! before the write.
 //!
-//! **Intent first.** A frame is sent only after this owner's intent (its `dispatched` report) is committed. So an action that is
-//! `committed` has certainly not been sent by any owner, and one that is `dispatched` may have been. A dispatched action is never sent
-//! again, not even by the same owner after a restart. Comparing the device's counter with the mark shows whether it was executed. Without a
-//! counter the outcome is `unknown`, and a user must decide. This is as close to exactly-once execution as the device allows.
+//! **Intent first.** A frame is sent only after this owner's intent (its `dispatched` report) is
+//! committed. So an action that is `committed` has certainly not been sent by any owner, and one
+//! that is `dispatched` may have been. A dispatched action is never sent again, not even by the
+//! same owner after a restart. Comparing the device's counter with the mark shows whether it was
+//! executed. Without a counter the outcome is `unknown`, and a user must decide. This is as close
+//! to exactly-once execution as the device allows.
 //!
-//! A device may increment its counter only when its move has ended. An unchanged counter therefore proves nothing until the action's
-//! `within` has passed. A new owner cannot know when the frame was sent, so it waits the whole time again.
+//! A device may increment its counter only when its move has ended. An unchanged counter therefore
+//! proves nothing until the action's `within` has passed. A new owner cannot know when the frame
+//! was sent, so it waits the whole time again.
 //!
-//! A write that was certainly not sent may be retried until the deadline, because it had no effect. During a segment handover, the owner
-//! fails each action that it has reported as dispatched but has not sent, because that action had no effect either. Otherwise the next
-//! owner could not know whether the action was executed.
+//! A write that was certainly not sent may be retried until the deadline, because it had no effect.
+//! During a segment handover, the owner fails each action that it has reported as dispatched but
+//! has not sent, because that action had no effect either. Otherwise the next owner could not know
+//! whether the action was executed.
 //!
-//! This module does not access sockets or the log. The caller notifies it when the intent is committed.
+//! This module does not access sockets or the log. The caller notifies it when the intent is
+//! committed.
 
 use crate::Moment;
 use crate::job::{BUSY_RETRY_DELAY, Event, is_still_waiting};
@@ -35,15 +41,19 @@ use labkeeper_machine::Assignment;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::Verify;
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Quality, Sample, Timestamp, Value};
+use labkeeper_model::{
+    CommandId, CommandState, Epoch, ErrorCode, Quality, Sample, Timestamp, Value,
+};
 use std::time::Duration;
 
 /// The delay before a retry, which gives ten attempts per second. The bus has its own back-off.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// How long an unreadable counter is retried after `within` has passed. It equals the longest pause between two connection attempts of a
-/// bus. A user is waiting for the outcome, so after this time it is reported as `unknown`.
+/// How long an unreadable counter is retried after `within` has passed. It equals the longest pause
+/// between two connection attempts of a bus. A user is waiting for the outcome, so after this time
+/// it is reported as `unknown`.
 const COUNTER_RETRY_MAX: Duration = Duration::from_secs(10);
-/// The bounds of the interval between verification reads, which is a twentieth of the verification timeout.
+/// The bounds of the interval between verification reads, which is a twentieth of the verification
+/// timeout.
 const VERIFY_EVERY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(250));
 
 /// The next step for the caller, which performs the I/O.
@@ -51,7 +61,8 @@ const VERIFY_EVERY: (Duration, Duration) = (Duration::from_millis(20), Duration:
 pub enum Next {
     /// Read the counter after this delay.
     Probe(Duration),
-    /// Report the action as dispatched, with this mark. Then wait until the replicated state has that report under this owner's epoch.
+    /// Report the action as dispatched, with this mark. Then wait until the replicated state has
+    /// that report under this owner's epoch.
     CommitIntent {
         /// The counter's value before the write.
         mark: Option<Value>,
@@ -67,7 +78,8 @@ pub enum Next {
 /// How the method of a Python driver has ended.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CallEnd {
-    /// It returned this result as JSON, or an empty text for none. An actor's assignments are committed with it.
+    /// It returned this result as JSON, or an empty text for none. An actor's assignments are
+    /// committed with it.
     Returned(String, Vec<Assignment>),
     /// This user stopped it, and its cleanup has run.
     Stopped(String),
@@ -127,21 +139,32 @@ pub struct ActionJob {
 impl crate::job::Timed for ActionJob {
     fn move_deadline(&mut self, deadline: Timestamp) {
         if let Phase::Verifying { until } = &mut self.phase {
-            until.0 = until.0.saturating_add(deadline.0.saturating_sub(self.deadline.0));
+            until.0 = until
+                .0
+                .saturating_add(deadline.0.saturating_sub(self.deadline.0));
         }
         self.deadline = deadline;
     }
 }
 
 impl ActionJob {
-    /// Creates the job for an action in the replicated state. If an owner has already dispatched the action, `mark` is the counter value
-    /// that it read before the write.
+    /// Creates the job for an action in the replicated state. If an owner has already dispatched
+    /// the action, `mark` is the counter value that it read before the write.
     #[must_use]
-    pub fn new(record: &TagCommand, wanted: Value, mark: Option<Value>, settings: ActionSettings, epoch: Epoch, now: Timestamp) -> Self {
+    pub fn new(
+        record: &TagCommand,
+        wanted: Value,
+        mark: Option<Value>,
+        settings: ActionSettings,
+        epoch: Epoch,
+        now: Timestamp,
+    ) -> Self {
         let phase = match record.state() {
             CommandState::Committed if settings.has_probe => Phase::ReadingMark,
             CommandState::Committed => Phase::CommittingIntent,
-            CommandState::Written => Phase::Verifying { until: now.saturating_add(verify_timeout(&settings)) },
+            CommandState::Written => Phase::Verifying {
+                until: now.saturating_add(verify_timeout(&settings)),
+            },
             _ => Phase::InDoubt,
         };
         let (id, deadline) = (record.id, record.deadline);
@@ -173,11 +196,14 @@ impl ActionJob {
             _ if self.is_too_late(now) => self.end_as_expired(now),
             Phase::ReadingMark => Next::Probe(Duration::ZERO),
             Phase::CommittingIntent => self.report_intent(),
-            Phase::Verifying { .. } if self.settings.verification.is_some() => Next::Verify(Duration::ZERO),
-            Phase::Verifying { .. } => Next::End,
-            Phase::Writing | Phase::InDoubt => {
-                self.enter_doubt(now, "an earlier owner started the action and did not report its outcome".into())
+            Phase::Verifying { .. } if self.settings.verification.is_some() => {
+                Next::Verify(Duration::ZERO)
             }
+            Phase::Verifying { .. } => Next::End,
+            Phase::Writing | Phase::InDoubt => self.enter_doubt(
+                now,
+                "an earlier owner started the action and did not report its outcome".into(),
+            ),
         }
     }
 
@@ -190,12 +216,16 @@ impl ActionJob {
         self.repeat_request(Duration::ZERO)
     }
 
-    /// Records that a read of the counter is requested at `now`. It uses the monotonic clock, so that a jump of the wall clock cannot
-    /// shorten `within`. `uncounted` is called at most once, and must return the result of [`uncounted_before`].
+    /// Records that a read of the counter is requested at `now`. It uses the monotonic clock, so
+    /// that a jump of the wall clock cannot shorten `within`. `uncounted` is called at most once,
+    /// and must return the result of [`uncounted_before`].
     pub fn handle_probing(&mut self, now: Moment, uncounted: impl FnOnce() -> f64) {
         if self.phase == Phase::InDoubt {
-            let observation =
-                self.observation.get_or_insert_with(|| Observation { since: now, elapsed: Duration::ZERO, uncounted: uncounted() });
+            let observation = self.observation.get_or_insert_with(|| Observation {
+                since: now,
+                elapsed: Duration::ZERO,
+                uncounted: uncounted(),
+            });
             observation.elapsed = now.saturating_since(observation.since);
         }
     }
@@ -206,14 +236,24 @@ impl ActionJob {
         match (self.phase, event) {
             (Phase::ReadingMark, Event::Read(reading)) => self.handle_mark(reading, now),
             (Phase::InDoubt, Event::Read(reading)) => self.resolve_doubt(reading, now),
-            (Phase::Verifying { until }, Event::Read(reading)) => self.handle_verification(reading, until, now),
+            (Phase::Verifying { until }, Event::Read(reading)) => {
+                self.handle_verification(reading, until, now)
+            }
             (Phase::Writing, Event::Written(at)) => self.handle_written(at),
-            (Phase::Writing, Event::NotSent(error)) => self.handle_not_sent(error, RETRY_AFTER, now),
-            (Phase::Writing, Event::Busy(error)) => self.handle_not_sent(error, BUSY_RETRY_DELAY, now),
-            (Phase::Writing, Event::Refused(code, error)) => self.end(CommandState::Failed, now, Some((code, error))),
+            (Phase::Writing, Event::NotSent(error)) => {
+                self.handle_not_sent(error, RETRY_AFTER, now)
+            }
+            (Phase::Writing, Event::Busy(error)) => {
+                self.handle_not_sent(error, BUSY_RETRY_DELAY, now)
+            }
+            (Phase::Writing, Event::Refused(code, error)) => {
+                self.end(CommandState::Failed, now, Some((code, error)))
+            }
             (Phase::Writing, Event::MayHaveReached(error)) => self.enter_doubt(now, error),
             // A counter must not turn this into a success.
-            (Phase::Writing, Event::Faulted(error)) => self.handle_call_end(CallEnd::Interrupted(error), now),
+            (Phase::Writing, Event::Faulted(error)) => {
+                self.handle_call_end(CallEnd::Interrupted(error), now)
+            }
             // The event does not belong to this phase, so repeat the phase's request.
             _ => self.repeat_request(RETRY_AFTER),
         }
@@ -230,23 +270,40 @@ impl ActionJob {
                 }
                 next
             }
-            CallEnd::Stopped(user) => {
-                self.end(CommandState::Cancelled, now, Some((ErrorCode::Cancelled, format!("stopped by {user} after it had started"))))
-            }
+            CallEnd::Stopped(user) => self.end(
+                CommandState::Cancelled,
+                now,
+                Some((
+                    ErrorCode::Cancelled,
+                    format!("stopped by {user} after it had started"),
+                )),
+            ),
             CallEnd::Interrupted(reason) => self.end(
                 CommandState::Unknown,
                 now,
-                Some((ErrorCode::OutcomeUnknown, format!("it started, and will not be repeated; {reason}"))),
+                Some((
+                    ErrorCode::OutcomeUnknown,
+                    format!("it started, and will not be repeated; {reason}"),
+                )),
             ),
         }
     }
 
-    /// Handles the withdrawal of this owner's permission to start new work. If the owner has reported its intent but has not sent the
-    /// write, the action fails. An action in doubt is left for the successor to resolve.
+    /// Handles the withdrawal of this owner's permission to start new work. If the owner has
+    /// reported its intent but has not sent the write, the action fails. An action in doubt is left
+    /// for the successor to resolve.
     pub fn handle_withdrawn(&mut self, now: Timestamp) {
-        if self.has_reported_intent && matches!(self.phase, Phase::CommittingIntent | Phase::Writing) {
-            let message = "not executed: the device was reconfigured or handed over before anything was sent".to_owned();
-            let _ = self.end(CommandState::Failed, now, Some((ErrorCode::WriteFailed, message)));
+        if self.has_reported_intent
+            && matches!(self.phase, Phase::CommittingIntent | Phase::Writing)
+        {
+            let message =
+                "not executed: the device was reconfigured or handed over before anything was sent"
+                    .to_owned();
+            let _ = self.end(
+                CommandState::Failed,
+                now,
+                Some((ErrorCode::WriteFailed, message)),
+            );
         }
     }
 
@@ -258,13 +315,17 @@ impl ActionJob {
 
     fn report_intent(&mut self) -> Next {
         self.has_reported_intent = true;
-        Next::CommitIntent { mark: self.mark.clone() }
+        Next::CommitIntent {
+            mark: self.mark.clone(),
+        }
     }
 
     fn repeat_request(&self, pause: Duration) -> Next {
         match self.phase {
             Phase::ReadingMark | Phase::InDoubt => Next::Probe(pause),
-            Phase::CommittingIntent => Next::CommitIntent { mark: self.mark.clone() },
+            Phase::CommittingIntent => Next::CommitIntent {
+                mark: self.mark.clone(),
+            },
             Phase::Writing => Next::Write(pause),
             Phase::Verifying { .. } => Next::Verify(pause),
         }
@@ -275,11 +336,19 @@ impl ActionJob {
             Ok(mark) => {
                 self.mark = Some(mark);
                 self.phase = Phase::CommittingIntent;
-                if self.is_too_late(now) { self.end_as_expired(now) } else { self.report_intent() }
+                if self.is_too_late(now) {
+                    self.end_as_expired(now)
+                } else {
+                    self.report_intent()
+                }
             }
             Err(error) => {
                 self.last_error = error;
-                if self.is_too_late(now) { self.end_as_expired(now) } else { Next::Probe(RETRY_AFTER) }
+                if self.is_too_late(now) {
+                    self.end_as_expired(now)
+                } else {
+                    Next::Probe(RETRY_AFTER)
+                }
             }
         }
     }
@@ -289,7 +358,9 @@ impl ActionJob {
         if self.settings.verification.is_none() {
             return Next::End;
         }
-        self.phase = Phase::Verifying { until: at.saturating_add(verify_timeout(&self.settings)) };
+        self.phase = Phase::Verifying {
+            until: at.saturating_add(verify_timeout(&self.settings)),
+        };
         Next::Verify(Duration::ZERO)
     }
 
@@ -299,12 +370,17 @@ impl ActionJob {
             self.last_error = error;
             return Next::Write(pause);
         }
-        let message = format!("not executed: the device did not accept it before the deadline: {error}");
-        self.end(CommandState::Failed, now, Some((ErrorCode::WriteFailed, message)))
+        let message =
+            format!("not executed: the device did not accept it before the deadline: {error}");
+        self.end(
+            CommandState::Failed,
+            now,
+            Some((ErrorCode::WriteFailed, message)),
+        )
     }
 
-    /// Handles a write that may have reached the device. It is never sent again. The counter resolves the doubt, if the device has one and
-    /// a mark was read.
+    /// Handles a write that may have reached the device. It is never sent again. The counter
+    /// resolves the doubt, if the device has one and a mark was read.
     fn enter_doubt(&mut self, now: Timestamp, reason: String) -> Next {
         self.last_error = reason;
         if !self.settings.has_probe || self.mark.is_none() {
@@ -315,31 +391,67 @@ impl ActionJob {
     }
 
     fn resolve_doubt(&mut self, reading: Result<Sample, String>, now: Timestamp) -> Next {
-        let (elapsed, uncounted) =
-            self.observation.map_or((Duration::ZERO, 0.0), |observation| (observation.elapsed, observation.uncounted));
+        let (elapsed, uncounted) = self
+            .observation
+            .map_or((Duration::ZERO, 0.0), |observation| {
+                (observation.elapsed, observation.uncounted)
+            });
         let increase = |count: &Value| Some(count.as_f64()? - self.mark.as_ref()?.as_f64()?);
-        let may_still_count =
-            |count: &Value| elapsed < self.settings.within && increase(count).is_some_and(|delta| (0.0..=uncounted).contains(&delta));
+        let may_still_count = |count: &Value| {
+            elapsed < self.settings.within
+                && increase(count).is_some_and(|delta| (0.0..=uncounted).contains(&delta))
+        };
         match good_value(reading) {
             Ok(count) if may_still_count(&count) => Next::Probe(RETRY_AFTER),
             Ok(count) if self.mark.as_ref() == Some(&count) => {
-                let message = format!("not executed: the device's counter is still {count} ({})", self.last_error);
-                self.end(CommandState::Failed, now, Some((ErrorCode::WriteFailed, message)))
+                let message = format!(
+                    "not executed: the device's counter is still {count} ({})",
+                    self.last_error
+                );
+                self.end(
+                    CommandState::Failed,
+                    now,
+                    Some((ErrorCode::WriteFailed, message)),
+                )
             }
             Ok(count) if increase(&count) == Some(uncounted + 1.0) => self.handle_written(now),
             Ok(count) => {
-                let mark = self.mark.as_ref().map_or_else(String::new, ToString::to_string);
-                self.end_as_unknown(now, &format!("the device's counter went from {mark} to {count}, which is inconclusive"))
+                let mark = self
+                    .mark
+                    .as_ref()
+                    .map_or_else(String::new, ToString::to_string);
+                self.end_as_unknown(
+                    now,
+                    &format!(
+                        "the device's counter went from {mark} to {count}, which is inconclusive"
+                    ),
+                )
             }
-            Err(_) if elapsed < self.settings.within.saturating_add(COUNTER_RETRY_MAX) => Next::Probe(RETRY_AFTER),
-            Err(error) => self.end_as_unknown(now, &format!("the device's counter could not be read: {error}")),
+            Err(_) if elapsed < self.settings.within.saturating_add(COUNTER_RETRY_MAX) => {
+                Next::Probe(RETRY_AFTER)
+            }
+            Err(error) => self.end_as_unknown(
+                now,
+                &format!("the device's counter could not be read: {error}"),
+            ),
         }
     }
 
-    fn handle_verification(&mut self, reading: Result<Sample, String>, until: Timestamp, now: Timestamp) -> Next {
-        let tolerance = self.settings.verification.as_ref().map_or(0.0, |verify| verify.tolerance);
+    fn handle_verification(
+        &mut self,
+        reading: Result<Sample, String>,
+        until: Timestamp,
+        now: Timestamp,
+    ) -> Next {
+        let tolerance = self
+            .settings
+            .verification
+            .as_ref()
+            .map_or(0.0, |verify| verify.tolerance);
         let actual = match good_value(reading) {
-            Ok(value) if value.within(&self.wanted, tolerance) => return self.end(CommandState::Verified, now, None),
+            Ok(value) if value.within(&self.wanted, tolerance) => {
+                return self.end(CommandState::Verified, now, None);
+            }
             Ok(value) => value.to_string(),
             Err(error) => error,
         };
@@ -347,7 +459,11 @@ impl ActionJob {
             return Next::Verify(self.verify_pause());
         }
         let message = format!("wanted {}, got {actual}", self.wanted);
-        self.end(CommandState::VerifyFailed, now, Some((ErrorCode::VerifyFailed, message)))
+        self.end(
+            CommandState::VerifyFailed,
+            now,
+            Some((ErrorCode::VerifyFailed, message)),
+        )
     }
 
     fn verify_pause(&self) -> Duration {
@@ -361,17 +477,38 @@ impl ActionJob {
 
     /// Ends the action as expired. It has certainly not been sent, by this owner or an earlier one.
     fn end_as_expired(&mut self, now: Timestamp) -> Next {
-        let cause = if self.last_error.is_empty() { String::new() } else { format!(": {}", self.last_error) };
-        let message = format!("not executed: the deadline passed before it could be started{cause}");
-        self.end(CommandState::Expired, now, Some((ErrorCode::Expired, message)))
+        let cause = if self.last_error.is_empty() {
+            String::new()
+        } else {
+            format!(": {}", self.last_error)
+        };
+        let message =
+            format!("not executed: the deadline passed before it could be started{cause}");
+        self.end(
+            CommandState::Expired,
+            now,
+            Some((ErrorCode::Expired, message)),
+        )
     }
 
     fn end_as_unknown(&mut self, now: Timestamp, reason: &str) -> Next {
-        let message = format!("it may have been executed, at most once; {reason} ({})", self.last_error);
-        self.end(CommandState::Unknown, now, Some((ErrorCode::OutcomeUnknown, message)))
+        let message = format!(
+            "it may have been executed, at most once; {reason} ({})",
+            self.last_error
+        );
+        self.end(
+            CommandState::Unknown,
+            now,
+            Some((ErrorCode::OutcomeUnknown, message)),
+        )
     }
 
-    fn end(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) -> Next {
+    fn end(
+        &mut self,
+        state: CommandState,
+        time: Timestamp,
+        error: Option<(ErrorCode, String)>,
+    ) -> Next {
         self.report(state, time, error);
         Next::End
     }
@@ -390,7 +527,8 @@ impl ActionJob {
     }
 }
 
-/// Returns the value of a reading if its quality is good, and otherwise the reason why it is unusable.
+/// Returns the value of a reading if its quality is good, and otherwise the reason why it is
+/// unusable.
 fn good_value(reading: Result<Sample, String>) -> Result<Value, String> {
     let sample = reading?;
     match (sample.quality, sample.value) {
@@ -399,17 +537,37 @@ fn good_value(reading: Result<Sample, String>) -> Result<Value, String> {
     }
 }
 
-/// Returns how many executed actions the device had not yet counted when `action` read its mark. Their counts must not be credited to
-/// `action`. `earlier` yields the earlier actions that use the same counter, newest first.
+/// Returns how many executed actions the device had not yet counted when `action` read its mark.
+/// Their counts must not be credited to `action`. `earlier` yields the earlier actions that use the
+/// same counter, newest first.
 #[must_use]
-pub fn uncounted_before<'a>(action: &TagCommand, earlier: impl Iterator<Item = &'a TagCommand>, within: Duration) -> f64 {
-    let step = |record: &TagCommand, state| record.steps.iter().find(|step| step.0 == state).map(|step| step.1);
-    let marked = |record: &TagCommand| Some((record.probe_before.as_ref()?.as_f64()?, step(record, CommandState::Dispatched)?));
-    let Some((mark, dispatched_at)) = marked(action) else { return 0.0 };
+pub fn uncounted_before<'a>(
+    action: &TagCommand,
+    earlier: impl Iterator<Item = &'a TagCommand>,
+    within: Duration,
+) -> f64 {
+    let step = |record: &TagCommand, state| {
+        record
+            .steps
+            .iter()
+            .find(|step| step.0 == state)
+            .map(|step| step.1)
+    };
+    let marked = |record: &TagCommand| {
+        Some((
+            record.probe_before.as_ref()?.as_f64()?,
+            step(record, CommandState::Dispatched)?,
+        ))
+    };
+    let Some((mark, dispatched_at)) = marked(action) else {
+        return 0.0;
+    };
     let mut next = (mark, dispatched_at);
     let mut executed = 0.0;
     let mut expected = mark;
-    for (marked, written) in earlier.filter_map(|record| Some((marked(record)?, step(record, CommandState::Written)?))) {
+    for (marked, written) in
+        earlier.filter_map(|record| Some((marked(record)?, step(record, CommandState::Written)?)))
+    {
         // Older actions are irrelevant once the counter had time to catch up, or was reset.
         if next.1.saturating_since(written) > within || marked.0 > next.0 {
             break;
@@ -422,7 +580,10 @@ pub fn uncounted_before<'a>(action: &TagCommand, earlier: impl Iterator<Item = &
 }
 
 fn verify_timeout(settings: &ActionSettings) -> Duration {
-    settings.verification.as_ref().map_or(Duration::ZERO, |verify| verify.timeout)
+    settings
+        .verification
+        .as_ref()
+        .map_or(Duration::ZERO, |verify| verify.timeout)
 }
 
 #[cfg(test)]

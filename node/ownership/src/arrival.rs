@@ -1,14 +1,16 @@
-//! Judges a device's own statements about a move, which must agree with the readback before a setpoint is verified. The module does no
-//! I/O, and the caller supplies the time.
+//! Judges a device's own statements about a move, which must agree with the readback before a
+//! setpoint is verified. The module does no I/O, and the caller supplies the time.
 
 use crate::job::current_value;
 use labkeeper_model::Sample;
 use labkeeper_model::site::{DeviceSpec, Done};
 use std::time::Duration;
 
-/// How long a device may show its earlier state after a write. It covers a PLC's scan, and a controller that is polled once a second.
+/// How long a device may show its earlier state after a write. It covers a PLC's scan, and a
+/// controller that is polled once a second.
 pub const START_DELAY_MAX: Duration = Duration::from_secs(1);
-/// How long a readback may lag behind the end of a move. It is twice the default poll interval of a frappy module.
+/// How long a readback may lag behind the end of a move. It is twice the default poll interval of a
+/// frappy module.
 const READBACK_LAG_MAX: Duration = Duration::from_secs(10);
 
 /// A device's statement about a move. Each text is the reason why the device has not arrived.
@@ -29,7 +31,10 @@ impl Motion {
     /// Interprets a reading of the `done` tag.
     #[must_use]
     pub fn of_done(done: &Done, device: &DeviceSpec, reading: Result<Sample, String>) -> Self {
-        match reading.as_ref().map(|sample| (current_value(sample), sample.quality)) {
+        match reading
+            .as_ref()
+            .map(|sample| (current_value(sample), sample.quality))
+        {
             Ok((Some(value), _)) if done.is_met(device, value) => Self::AtRest,
             Ok((Some(value), _)) => Self::Moving(format!("{} is {value}", done.tag)),
             Ok((None, quality)) => Self::Unreadable(format!("{} is {quality}", done.tag)),
@@ -50,22 +55,31 @@ pub(crate) struct Arrival {
 impl Arrival {
     pub(crate) fn handle(&mut self, motion: Motion, elapsed: Duration) {
         self.has_moved |= matches!(motion, Motion::Moving(_));
-        self.at_rest_since = matches!(motion, Motion::AtRest | Motion::Short(_)).then_some(self.at_rest_since.unwrap_or(elapsed));
+        self.at_rest_since = matches!(motion, Motion::AtRest | Motion::Short(_))
+            .then_some(self.at_rest_since.unwrap_or(elapsed));
         (self.motion, self.elapsed) = (motion, elapsed);
     }
 
-    /// Returns why a matching readback does not verify the write. Rest counts only after a move, or after `start_delay`.
+    /// Returns why a matching readback does not verify the write. Rest counts only after a move, or
+    /// after `start_delay`.
     pub(crate) fn objection(&self, start_delay: Duration) -> Option<&str> {
         match &self.motion {
             Motion::Unreported => None,
-            Motion::AtRest => (!self.has_moved && self.elapsed < start_delay).then_some("the move may not have started"),
-            Motion::Unreadable(reason) | Motion::Moving(reason) | Motion::Short(reason) | Motion::Faulty(reason) => Some(reason),
+            Motion::AtRest => (!self.has_moved && self.elapsed < start_delay)
+                .then_some("the move may not have started"),
+            Motion::Unreadable(reason)
+            | Motion::Moving(reason)
+            | Motion::Short(reason)
+            | Motion::Faulty(reason) => Some(reason),
         }
     }
 
-    /// Returns whether the move has ended, so that waiting for the rest of the verify timeout is pointless.
+    /// Returns whether the move has ended, so that waiting for the rest of the verify timeout is
+    /// pointless.
     pub(crate) fn has_ended(&self) -> bool {
         (matches!(self.motion, Motion::Faulty(_)) && self.elapsed >= START_DELAY_MAX)
-            || self.at_rest_since.is_some_and(|since| self.elapsed.saturating_sub(since) >= READBACK_LAG_MAX)
+            || self
+                .at_rest_since
+                .is_some_and(|since| self.elapsed.saturating_sub(since) >= READBACK_LAG_MAX)
     }
 }

@@ -1,5 +1,6 @@
-//! Derives a node's assignments from the replicated state: which segments to control and under which epoch, which to hand over, and which
-//! commands to execute. The module does no I/O and is level-triggered. It compares the state with the running segments, so a missed change
+//! Derives a node's assignments from the replicated state: which segments to control and under
+//! which epoch, which to hand over, and which commands to execute. The module does no I/O and is
+//! level-triggered. It compares the state with the running segments, so a missed change
 //! notification only adds latency.
 //!
 //! ```text
@@ -7,13 +8,14 @@
 //!  granted to another node, to another session of mine, or to none -> no assignment: disconnect at once
 //! ```
 //!
-//! A release cannot be withdrawn. A proposed release that got no response may be committed much later, and the successor controls the
-//! segment from then on. So a node that has proposed to release a segment never controls it again under that epoch, even if the successor
-//! is withdrawn. The node keeps proposing the release until it appears in the replicated state. The state machine then grants the segment
-//! again, possibly to the same node.
+//! A release cannot be withdrawn. A proposed release that got no response may be committed much
+//! later, and the successor controls the segment from then on. So a node that has proposed to
+//! release a segment never controls it again under that epoch, even if the successor is withdrawn.
+//! The node keeps proposing the release until it appears in the replicated state. The state machine
+//! then grants the segment again, possibly to the same node.
 //!
-//! An assignment is not a permission to write: the replica may not have applied a newer grant to another node yet. Only the lease permits a
-//! write, and it is checked before each one.
+//! An assignment is not a permission to write: the replica may not have applied a newer grant to
+//! another node yet. Only the lease permits a write, and it is checked before each one.
 
 use crate::takeover::Takeover;
 use labkeeper_machine::{CommandKind, Machine, TagCommand};
@@ -23,8 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long an inherited command waits for its device after its deadline, because a reading may still verify it. It covers the start of a
-/// Python process on a computer that has just booted.
+/// How long an inherited command waits for its device after its deadline, because a reading may
+/// still verify it. It covers the start of a Python process on a computer that has just booted.
 pub const INHERITED_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// What to do with a segment that is granted to this node's session.
@@ -32,7 +34,8 @@ pub const INHERITED_WAIT_MAX: Duration = Duration::from_secs(120);
 pub enum AssignmentMode {
     /// Control its devices.
     Control,
-    /// Finish the operations in flight, close the connections, and propose a `ReleaseSegment`, because a successor is waiting.
+    /// Finish the operations in flight, close the connections, and propose a `ReleaseSegment`,
+    /// because a successor is waiting.
     HandOver,
 }
 
@@ -44,16 +47,44 @@ pub struct Assignment {
     pub mode: AssignmentMode,
 }
 
-/// Returns the assignments of node `me` under `session`, which is the session of its [`crate::lease::Lease`].
+/// Returns the assignments of node `me` under `session`, which is the session of its
+/// [`crate::lease::Lease`].
 #[must_use]
-pub fn assignments(machine: &Machine, me: NodeId, session: Option<SessionId>) -> BTreeMap<String, Assignment> {
-    let Some(session) = session else { return BTreeMap::new() };
-    let owned = machine.ownerships().filter(|(_, ownership)| ownership.owner == Some(me) && ownership.session == session);
-    let controlled =
-        owned.map(|(segment, ownership)| (segment.to_owned(), Assignment { epoch: ownership.epoch, mode: AssignmentMode::Control }));
-    // This includes segments that were removed from the site. They belong to this node until it releases them.
-    let handed_over = machine.segments_to_release(me).into_iter().filter(|(segment, _)| machine.ownership(segment).session == session);
-    let handed_over = handed_over.map(|(segment, epoch)| (segment, Assignment { epoch, mode: AssignmentMode::HandOver }));
+pub fn assignments(
+    machine: &Machine,
+    me: NodeId,
+    session: Option<SessionId>,
+) -> BTreeMap<String, Assignment> {
+    let Some(session) = session else {
+        return BTreeMap::new();
+    };
+    let owned = machine
+        .ownerships()
+        .filter(|(_, ownership)| ownership.owner == Some(me) && ownership.session == session);
+    let controlled = owned.map(|(segment, ownership)| {
+        (
+            segment.to_owned(),
+            Assignment {
+                epoch: ownership.epoch,
+                mode: AssignmentMode::Control,
+            },
+        )
+    });
+    // This includes segments that were removed from the site. They belong to this node until it
+    // releases them.
+    let handed_over = machine
+        .segments_to_release(me)
+        .into_iter()
+        .filter(|(segment, _)| machine.ownership(segment).session == session);
+    let handed_over = handed_over.map(|(segment, epoch)| {
+        (
+            segment,
+            Assignment {
+                epoch,
+                mode: AssignmentMode::HandOver,
+            },
+        )
+    });
     controlled.chain(handed_over).collect()
 }
 
@@ -66,8 +97,9 @@ pub enum Step {
         /// The epoch under which this node controlled the segment.
         epoch: Epoch,
     },
-    /// Let the operations in flight finish, close the segment's connections, then propose a `ReleaseSegment`. This step is repeated until
-    /// the release appears in the replicated state, so a lost proposal is retried.
+    /// Let the operations in flight finish, close the segment's connections, then propose a
+    /// `ReleaseSegment`. This step is repeated until the release appears in the replicated state,
+    /// so a lost proposal is retried.
     Release {
         segment: String,
         /// The epoch under which this node owns the segment.
@@ -81,8 +113,9 @@ pub enum Step {
     },
 }
 
-/// Returns the steps that lead from the `running` segments and their epochs to the assignments. Disconnects come first. `was_released`
-/// returns whether this process has ever proposed to release a segment under an epoch.
+/// Returns the steps that lead from the `running` segments and their epochs to the assignments.
+/// Disconnects come first. `was_released` returns whether this process has ever proposed to release
+/// a segment under an epoch.
 #[must_use]
 pub fn steps(
     assigned: &BTreeMap<String, Assignment>,
@@ -90,30 +123,56 @@ pub fn steps(
     was_released: impl Fn(&str, Epoch) -> bool,
 ) -> Vec<Step> {
     let is_running = |segment: &String, epoch: Epoch| running.get(segment) == Some(&epoch);
-    let obsolete = running.iter().filter(|(segment, epoch)| assigned.get(*segment).is_none_or(|assignment| assignment.epoch != **epoch));
-    let disconnects = obsolete.map(|(segment, epoch)| Step::Disconnect { segment: segment.clone(), epoch: *epoch });
-    let releases_and_takeovers = assigned.iter().filter_map(|(segment, assignment)| match assignment.mode {
-        _ if was_released(segment, assignment.epoch) => Some(Step::Release { segment: segment.clone(), epoch: assignment.epoch }),
-        AssignmentMode::HandOver => Some(Step::Release { segment: segment.clone(), epoch: assignment.epoch }),
-        AssignmentMode::Control if is_running(segment, assignment.epoch) => None,
-        AssignmentMode::Control => Some(Step::TakeOver { segment: segment.clone(), epoch: assignment.epoch }),
+    let obsolete = running.iter().filter(|(segment, epoch)| {
+        assigned
+            .get(*segment)
+            .is_none_or(|assignment| assignment.epoch != **epoch)
     });
+    let disconnects = obsolete.map(|(segment, epoch)| Step::Disconnect {
+        segment: segment.clone(),
+        epoch: *epoch,
+    });
+    let releases_and_takeovers =
+        assigned
+            .iter()
+            .filter_map(|(segment, assignment)| match assignment.mode {
+                _ if was_released(segment, assignment.epoch) => Some(Step::Release {
+                    segment: segment.clone(),
+                    epoch: assignment.epoch,
+                }),
+                AssignmentMode::HandOver => Some(Step::Release {
+                    segment: segment.clone(),
+                    epoch: assignment.epoch,
+                }),
+                AssignmentMode::Control if is_running(segment, assignment.epoch) => None,
+                AssignmentMode::Control => Some(Step::TakeOver {
+                    segment: segment.clone(),
+                    epoch: assignment.epoch,
+                }),
+            });
     disconnects.chain(releases_and_takeovers).collect()
 }
 
-/// Returns the commands of a segment that may be executed now, each with its verification. A command qualifies if it is outstanding, its
-/// device is enabled, its tag has no write hold, and it need not wait for an earlier command.
+/// Returns the commands of a segment that may be executed now, each with its verification. A
+/// command qualifies if it is outstanding, its device is enabled, its tag has no write hold, and it
+/// need not wait for an earlier command.
 ///
-/// No command overtakes an action on the same device. No action overtakes a setpoint that the same device does not have yet. Setpoints of
-/// different tags do not wait for each other, and nothing waits for a ramp that has started. A stop waits for nothing.
+/// No command overtakes an action on the same device. No action overtakes a setpoint that the same
+/// device does not have yet. Setpoints of different tags do not wait for each other, and nothing
+/// waits for a ramp that has started. A stop waits for nothing.
 #[must_use]
-pub fn commands(machine: &Machine, segment: &str, takeover: &Takeover) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
+pub fn commands(
+    machine: &Machine,
+    segment: &str,
+    takeover: &Takeover,
+) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
     commands_from(machine, segment, takeover, &mut 0, |_| false, |_| false)
 }
 
-/// Like [`commands`], but may skip the commands that earlier calls with this `cursor` have returned. A new setpoint then costs the same
-/// however many others are open. A cursor of 0 skips nothing. A command that `has_job` is left out, but others still wait for it. A
-/// command that [`is_overdue`] waits for nothing, because its job can only end it.
+/// Like [`commands`], but may skip the commands that earlier calls with this `cursor` have
+/// returned. A new setpoint then costs the same however many others are open. A cursor of 0 skips
+/// nothing. A command that `has_job` is left out, but others still wait for it. A command that
+/// [`is_overdue`] waits for nothing, because its job can only end it.
 #[must_use]
 pub fn commands_from(
     machine: &Machine,
@@ -124,14 +183,29 @@ pub fn commands_from(
     is_overdue: impl Fn(&TagCommand) -> bool,
 ) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
     // An action depends on all earlier commands.
-    let has_action = machine.outstanding_from(segment, *cursor).any(|record| record.kind == CommandKind::Action);
+    let has_action = machine
+        .outstanding_from(segment, *cursor)
+        .any(|record| record.kind == CommandKind::Action);
     let from = if has_action { 0 } else { *cursor };
-    *cursor = if has_action { 0 } else { machine.applied().saturating_add(1) };
+    *cursor = if has_action {
+        0
+    } else {
+        machine.applied().saturating_add(1)
+    };
     let (mut with_command, mut with_action, mut ready) = (BTreeSet::new(), BTreeSet::new(), vec![]);
     for record in machine.outstanding_from(segment, from) {
-        let (device, is_action, is_stop) = (record.tag.device(), record.kind == CommandKind::Action, machine.is_stop(record));
-        let is_allowed = is_stop || (takeover.is_enabled(device) && machine.hold(&record.tag).is_none());
-        let blocked = if is_action { &with_command } else { &with_action };
+        let (device, is_action, is_stop) = (
+            record.tag.device(),
+            record.kind == CommandKind::Action,
+            machine.is_stop(record),
+        );
+        let is_allowed =
+            is_stop || (takeover.is_enabled(device) && machine.hold(&record.tag).is_none());
+        let blocked = if is_action {
+            &with_command
+        } else {
+            &with_action
+        };
         let is_next = is_allowed && (is_stop || !blocked.contains(device));
         if !has_job(&record.id) && (is_next || is_overdue(record)) {
             ready.extend(with_verification(machine, record));
@@ -146,21 +220,45 @@ pub fn commands_from(
     ready
 }
 
-/// Returns whether a command has waited too long for its turn or its device. Only the owner can end it, and its job writes nothing after
-/// the deadline. A ramp that has started has no deadline. `inherited_for` is how long this owner has had an inherited command.
+/// Returns whether a command has waited too long for its turn or its device. Only the owner can end
+/// it, and its job writes nothing after the deadline. A ramp that has started has no deadline.
+/// `inherited_for` is how long this owner has had an inherited command.
 #[must_use]
-pub fn is_overdue(machine: &Machine, record: &TagCommand, now: Timestamp, inherited_for: Option<Duration>) -> bool {
-    let has_ramp_started = || record.state() == CommandState::Dispatched && is_ramp(machine, record);
-    now >= record.deadline && inherited_for.is_none_or(|time| time >= INHERITED_WAIT_MAX) && !has_ramp_started()
+pub fn is_overdue(
+    machine: &Machine,
+    record: &TagCommand,
+    now: Timestamp,
+    inherited_for: Option<Duration>,
+) -> bool {
+    let has_ramp_started =
+        || record.state() == CommandState::Dispatched && is_ramp(machine, record);
+    now >= record.deadline
+        && inherited_for.is_none_or(|time| time >= INHERITED_WAIT_MAX)
+        && !has_ramp_started()
 }
 
 fn is_ramp(machine: &Machine, record: &TagCommand) -> bool {
-    record.ramp_per_s.is_some() || machine.site().tag(&record.tag).is_some_and(|(_, tag)| tag.ramp_per_s.is_some())
+    record.ramp_per_s.is_some()
+        || machine
+            .site()
+            .tag(&record.tag)
+            .is_some_and(|(_, tag)| tag.ramp_per_s.is_some())
 }
 
-fn with_verification(machine: &Machine, record: &Arc<TagCommand>) -> Option<(Arc<TagCommand>, Option<Verify>)> {
-    let (name, spec) = machine.site().tag(&record.tag)?.0.tags.get_key_value(record.tag.tag())?;
-    Some((Arc::clone(record), spec.verification(name, record.accepted.as_ref()?)))
+fn with_verification(
+    machine: &Machine,
+    record: &Arc<TagCommand>,
+) -> Option<(Arc<TagCommand>, Option<Verify>)> {
+    let (name, spec) = machine
+        .site()
+        .tag(&record.tag)?
+        .0
+        .tags
+        .get_key_value(record.tag.tag())?;
+    Some((
+        Arc::clone(record),
+        spec.verification(name, record.accepted.as_ref()?),
+    ))
 }
 
 /// Returns whether later commands may have to wait for this one.

@@ -1,6 +1,10 @@
 use super::*;
-use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, SetpointRequest};
-use labkeeper_model::site::{Access, DeviceSpec, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType};
+use labkeeper_machine::{
+    EntryStamp, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, SetpointRequest,
+};
+use labkeeper_model::site::{
+    Access, DeviceSpec, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType,
+};
 use labkeeper_model::{CommandId, LeaseTerms, Name, TagPath, Timestamp, Value};
 
 fn assigned(epoch: Epoch, mode: AssignmentMode) -> (String, Assignment) {
@@ -17,18 +21,41 @@ fn segment(epoch: Epoch) -> String {
 
 #[test]
 fn no_steps_when_running_segments_match_the_assignments() {
-    assert_eq!(steps(&[assigned(Epoch(1), AssignmentMode::Control)].into(), &[(segment(Epoch(1)), Epoch(1))].into(), never_released), []);
+    assert_eq!(
+        steps(
+            &[assigned(Epoch(1), AssignmentMode::Control)].into(),
+            &[(segment(Epoch(1)), Epoch(1))].into(),
+            never_released
+        ),
+        []
+    );
 }
 
 #[test]
 fn disconnects_come_before_takeovers() {
-    let wanted = [assigned(Epoch(1), AssignmentMode::Control), assigned(Epoch(2), AssignmentMode::Control)].into();
+    let wanted = [
+        assigned(Epoch(1), AssignmentMode::Control),
+        assigned(Epoch(2), AssignmentMode::Control),
+    ]
+    .into();
     let running = [(segment(Epoch(1)), Epoch(9)), (segment(Epoch(3)), Epoch(3))].into();
     let expected = [
-        Step::Disconnect { segment: segment(Epoch(1)), epoch: Epoch(9) },
-        Step::Disconnect { segment: segment(Epoch(3)), epoch: Epoch(3) },
-        Step::TakeOver { segment: segment(Epoch(1)), epoch: Epoch(1) },
-        Step::TakeOver { segment: segment(Epoch(2)), epoch: Epoch(2) },
+        Step::Disconnect {
+            segment: segment(Epoch(1)),
+            epoch: Epoch(9),
+        },
+        Step::Disconnect {
+            segment: segment(Epoch(3)),
+            epoch: Epoch(3),
+        },
+        Step::TakeOver {
+            segment: segment(Epoch(1)),
+            epoch: Epoch(1),
+        },
+        Step::TakeOver {
+            segment: segment(Epoch(2)),
+            epoch: Epoch(2),
+        },
     ];
     assert_eq!(steps(&wanted, &running, never_released), expected);
 }
@@ -36,17 +63,42 @@ fn disconnects_come_before_takeovers() {
 #[test]
 fn segment_with_a_successor_is_released_and_never_taken_over() {
     let wanted = [assigned(Epoch(4), AssignmentMode::HandOver)].into();
-    let release = [Step::Release { segment: segment(Epoch(4)), epoch: Epoch(4) }];
-    assert_eq!(steps(&wanted, &[(segment(Epoch(4)), Epoch(4))].into(), never_released), release);
+    let release = [Step::Release {
+        segment: segment(Epoch(4)),
+        epoch: Epoch(4),
+    }];
+    assert_eq!(
+        steps(
+            &wanted,
+            &[(segment(Epoch(4)), Epoch(4))].into(),
+            never_released
+        ),
+        release
+    );
     assert_eq!(steps(&wanted, &BTreeMap::new(), never_released), release);
 }
 
 #[test]
 fn release_continues_when_the_successor_is_withdrawn() {
-    let wanted = [assigned(Epoch(4), AssignmentMode::Control), assigned(Epoch(5), AssignmentMode::Control)].into();
-    let release = Step::Release { segment: segment(Epoch(4)), epoch: Epoch(4) };
-    let take = Step::TakeOver { segment: segment(Epoch(5)), epoch: Epoch(5) };
-    assert_eq!(steps(&wanted, &BTreeMap::new(), |released, epoch| released == segment(Epoch(4)) && epoch == Epoch(4)), [release, take]);
+    let wanted = [
+        assigned(Epoch(4), AssignmentMode::Control),
+        assigned(Epoch(5), AssignmentMode::Control),
+    ]
+    .into();
+    let release = Step::Release {
+        segment: segment(Epoch(4)),
+        epoch: Epoch(4),
+    };
+    let take = Step::TakeOver {
+        segment: segment(Epoch(5)),
+        epoch: Epoch(5),
+    };
+    assert_eq!(
+        steps(&wanted, &BTreeMap::new(), |released, epoch| released
+            == segment(Epoch(4))
+            && epoch == Epoch(4)),
+        [release, take]
+    );
 }
 
 fn name(text: &str) -> Name {
@@ -59,21 +111,43 @@ fn path(tag: &str) -> TagPath {
 
 fn apply(machine: &mut Machine, command: LogCommand) {
     let index = machine.applied() + 1;
-    let reply = machine.apply(EntryStamp { index, time: Timestamp::from_millis(1_000), term: 1 }, command).reply;
+    let reply = machine
+        .apply(
+            EntryStamp {
+                index,
+                time: Timestamp::from_millis(1_000),
+                term: 1,
+            },
+            command,
+        )
+        .reply;
     assert!(reply.is_ok(), "{reply:?}");
 }
 
 fn open_session(machine: &mut Machine, node: NodeId) {
-    let after = machine.session(node).map_or(SessionId(0), |session| session.id);
-    apply(machine, LogCommand::OpenSession { node, after, terms: LeaseTerms::default() });
+    let after = machine
+        .session(node)
+        .map_or(SessionId(0), |session| session.id);
+    apply(
+        machine,
+        LogCommand::OpenSession {
+            node,
+            after,
+            terms: LeaseTerms::default(),
+        },
+    );
 }
 
-/// Returns a site with two segments, each with its own home node. `cryo` has a chiller with two tags: a normal setpoint, and one that gets
-/// a write hold after a takeover.
+/// Returns a site with two segments, each with its own home node. `cryo` has a chiller with two
+/// tags: a normal setpoint, and one that gets a write hold after a takeover.
 fn site() -> SiteSpec {
     let tag = |takeover| TagSpec {
         description: String::new(),
-        source: Register { table: Table::Holding, address: 0 }.into(),
+        source: Register {
+            table: Table::Holding,
+            address: 0,
+        }
+        .into(),
         value_type: ValueType::F64,
         access: Access::ReadWrite,
         unit: String::new(),
@@ -89,16 +163,30 @@ fn site() -> SiteSpec {
         ..TagSpec::default()
     };
     use labkeeper_model::site::Takeover::{Adopt, Hold};
-    let held = TagSpec { source: Register { table: Table::Holding, address: 4 }.into(), ..tag(Hold) };
+    let held = TagSpec {
+        source: Register {
+            table: Table::Holding,
+            address: 4,
+        }
+        .into(),
+        ..tag(Hold)
+    };
     let chiller = DeviceSpec {
         segment: name("cryo"),
         address: "10.0.0.1:502".into(),
         tags: [(name("setpoint"), tag(Adopt)), (name("laser"), held)].into(),
         ..DeviceSpec::default()
     };
-    let segment = |home| SegmentSpec { description: String::new(), home: Some(name(home)) };
+    let segment = |home| SegmentSpec {
+        description: String::new(),
+        home: Some(name(home)),
+    };
     let segments = [(name("cryo"), segment("a")), (name("hall"), segment("b"))].into();
-    SiteSpec { segments, devices: [(name("chiller"), chiller)].into(), ..SiteSpec::default() }
+    SiteSpec {
+        segments,
+        devices: [(name("chiller"), chiller)].into(),
+        ..SiteSpec::default()
+    }
 }
 
 /// Returns an initialized site and the ids of its two nodes. Both have a session.
@@ -112,9 +200,29 @@ fn two_node_site() -> (Machine, NodeId, NodeId) {
         reach: vec!["*".into()],
         driver_digests: [].into(),
     };
-    apply(&mut machine, LogCommand::InitializeSite { level: FeatureLevel::One, site_id: [1; 16], node: node("a") });
-    apply(&mut machine, LogCommand::AdmitNode { level: FeatureLevel::One, node: node("b") });
-    apply(&mut machine, Operation::ApplySite { site: site(), expected_version: None }.into_command(RequestOrigin::new("ann", "")));
+    apply(
+        &mut machine,
+        LogCommand::InitializeSite {
+            level: FeatureLevel::One,
+            site_id: [1; 16],
+            node: node("a"),
+        },
+    );
+    apply(
+        &mut machine,
+        LogCommand::AdmitNode {
+            level: FeatureLevel::One,
+            node: node("b"),
+        },
+    );
+    apply(
+        &mut machine,
+        Operation::ApplySite {
+            site: site(),
+            expected_version: None,
+        }
+        .into_command(RequestOrigin::new("ann", "")),
+    );
     let nodes: Vec<NodeId> = machine.nodes().keys().copied().collect();
     open_session(&mut machine, nodes[1]);
     open_session(&mut machine, nodes[0]);
@@ -125,8 +233,15 @@ fn session(machine: &Machine, node: NodeId) -> Option<SessionId> {
     machine.session(node).map(|session| session.id)
 }
 
-fn modes(machine: &Machine, node: NodeId, session: Option<SessionId>) -> Vec<(String, AssignmentMode)> {
-    assignments(machine, node, session).into_iter().map(|(segment, assignment)| (segment, assignment.mode)).collect()
+fn modes(
+    machine: &Machine,
+    node: NodeId,
+    session: Option<SessionId>,
+) -> Vec<(String, AssignmentMode)> {
+    assignments(machine, node, session)
+        .into_iter()
+        .map(|(segment, assignment)| (segment, assignment.mode))
+        .collect()
 }
 
 #[test]
@@ -135,29 +250,74 @@ fn only_grants_to_the_current_session_are_assigned() {
     let first = session(&machine, b);
     assert_eq!(assignments(&machine, b, None), BTreeMap::new());
     let before = assignments(&machine, b, first);
-    assert!(before.contains_key("cryo"), "the first node with a session must be granted every segment: {before:?}");
+    assert!(
+        before.contains_key("cryo"),
+        "the first node with a session must be granted every segment: {before:?}"
+    );
     open_session(&mut machine, b);
-    assert_eq!(assignments(&machine, b, first), BTreeMap::new(), "the segments were granted again, to the next session");
+    assert_eq!(
+        assignments(&machine, b, first),
+        BTreeMap::new(),
+        "the segments were granted again, to the next session"
+    );
     let after = assignments(&machine, b, session(&machine, b));
-    assert!(before.iter().all(|(segment, assignment)| after[segment].epoch > assignment.epoch), "{before:?} {after:?}");
-    assert_eq!(assignments(&machine, a, session(&machine, b)), BTreeMap::new());
+    assert!(
+        before
+            .iter()
+            .all(|(segment, assignment)| after[segment].epoch > assignment.epoch),
+        "{before:?} {after:?}"
+    );
+    assert_eq!(
+        assignments(&machine, a, session(&machine, b)),
+        BTreeMap::new()
+    );
 }
 
 #[test]
 fn drained_node_and_owner_of_a_removed_segment_hand_over() {
     let (mut machine, _, b) = two_node_site();
-    let drain = Operation::SetDraining { node: b, draining: true }.into_command(RequestOrigin::new("ann", ""));
+    let drain = Operation::SetDraining {
+        node: b,
+        draining: true,
+    }
+    .into_command(RequestOrigin::new("ann", ""));
     apply(&mut machine, drain);
     let owned = modes(&machine, b, session(&machine, b));
-    assert!(!owned.is_empty() && owned.iter().all(|(_, mode)| *mode == AssignmentMode::HandOver), "{owned:?}");
-    assert_eq!(modes(&machine, b, Some(SessionId::MAX)), [], "a session must not hand over another session's segments");
+    assert!(
+        !owned.is_empty()
+            && owned
+                .iter()
+                .all(|(_, mode)| *mode == AssignmentMode::HandOver),
+        "{owned:?}"
+    );
+    assert_eq!(
+        modes(&machine, b, Some(SessionId::MAX)),
+        [],
+        "a session must not hand over another session's segments"
+    );
 
     let (mut machine, a, b) = two_node_site();
-    let without_cryo = SiteSpec { segments: [(name("hall"), SegmentSpec::default())].into(), ..SiteSpec::default() };
-    apply(&mut machine, Operation::ApplySite { site: without_cryo, expected_version: None }.into_command(RequestOrigin::new("ann", "")));
-    let owner = machine.ownership("cryo").owner.expect("the segment has not been released yet");
+    let without_cryo = SiteSpec {
+        segments: [(name("hall"), SegmentSpec::default())].into(),
+        ..SiteSpec::default()
+    };
+    apply(
+        &mut machine,
+        Operation::ApplySite {
+            site: without_cryo,
+            expected_version: None,
+        }
+        .into_command(RequestOrigin::new("ann", "")),
+    );
+    let owner = machine
+        .ownership("cryo")
+        .owner
+        .expect("the segment has not been released yet");
     assert!([a, b].contains(&owner));
-    assert!(modes(&machine, owner, session(&machine, owner)).contains(&("cryo".into(), AssignmentMode::HandOver)));
+    assert!(
+        modes(&machine, owner, session(&machine, owner))
+            .contains(&("cryo".into(), AssignmentMode::HandOver))
+    );
 }
 
 #[test]
@@ -177,34 +337,93 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
     apply(&mut machine, set(1, "cryo/chiller/setpoint"));
     apply(&mut machine, set(2, "cryo/chiller/laser"));
     apply(&mut machine, set(3, "cryo/chiller/laser"));
-    let mut takeover = Takeover::new(machine.site(), "cryo", |_| true, Timestamp::default(), crate::Moment(0));
+    let mut takeover = Takeover::new(
+        machine.site(),
+        "cryo",
+        |_| true,
+        Timestamp::default(),
+        crate::Moment(0),
+    );
     let executable = |machine: &Machine, takeover: &Takeover| -> Vec<u8> {
-        commands(machine, "cryo", takeover).into_iter().map(|(record, _)| record.id.0[0]).collect()
+        commands(machine, "cryo", takeover)
+            .into_iter()
+            .map(|(record, _)| record.id.0[0])
+            .collect()
     };
-    assert_eq!(executable(&machine, &takeover), [0; 0], "the chiller was not read");
+    assert_eq!(
+        executable(&machine, &takeover),
+        [0; 0],
+        "the chiller was not read"
+    );
     let overdue = |now_ms, inherited_for| {
-        let is_overdue = |record: &TagCommand| is_overdue(&machine, record, Timestamp::from_millis(now_ms), inherited_for);
+        let is_overdue = |record: &TagCommand| {
+            is_overdue(
+                &machine,
+                record,
+                Timestamp::from_millis(now_ms),
+                inherited_for,
+            )
+        };
         commands_from(&machine, "cryo", &takeover, &mut 0, |_| false, is_overdue).len()
     };
-    assert_eq!([overdue(8_999, None), overdue(9_000, None)], [0, 2], "a job ends a command at its deadline");
-    assert_eq!([overdue(9_000, Some(Duration::ZERO)), overdue(9_000, Some(INHERITED_WAIT_MAX))], [0, 2]);
+    assert_eq!(
+        [overdue(8_999, None), overdue(9_000, None)],
+        [0, 2],
+        "a job ends a command at its deadline"
+    );
+    assert_eq!(
+        [
+            overdue(9_000, Some(Duration::ZERO)),
+            overdue(9_000, Some(INHERITED_WAIT_MAX))
+        ],
+        [0, 2]
+    );
     let mut cursor = 0;
-    assert!(commands_from(&machine, "cryo", &takeover, &mut cursor, |_| false, |_| false).is_empty());
+    assert!(
+        commands_from(
+            &machine,
+            "cryo",
+            &takeover,
+            &mut cursor,
+            |_| false,
+            |_| false
+        )
+        .is_empty()
+    );
     takeover.handle_read(&name("chiller"), vec![], Timestamp::default());
     assert_eq!(executable(&machine, &takeover), [1, 3]);
     assert_eq!(
-        [(); 2].map(|()| commands_from(&machine, "cryo", &takeover, &mut cursor, |_| false, |_| false).len()),
+        [(); 2].map(|()| commands_from(
+            &machine,
+            "cryo",
+            &takeover,
+            &mut cursor,
+            |_| false,
+            |_| false
+        )
+        .len()),
         [2, 0],
         "a cursor returns each once"
     );
     assert_eq!(
-        commands_from(&machine, "cryo", &takeover, &mut 0, |id| id.0[0] == 1, |_| false).len(),
+        commands_from(
+            &machine,
+            "cryo",
+            &takeover,
+            &mut 0,
+            |id| id.0[0] == 1,
+            |_| false
+        )
+        .len(),
         1,
         "a command with a job is left out"
     );
 
     let owner = machine.ownership("cryo").owner.expect("an owner");
     open_session(&mut machine, owner);
-    assert!(machine.hold(&path("cryo/chiller/laser")).is_some(), "the tag had a setpoint at the takeover, so it must have a write hold");
+    assert!(
+        machine.hold(&path("cryo/chiller/laser")).is_some(),
+        "the tag had a setpoint at the takeover, so it must have a write hold"
+    );
     assert_eq!(executable(&machine, &takeover), [1]);
 }

@@ -1,7 +1,8 @@
-//! Finds the outputs that an earlier owner has made safe, so that its successor does not switch them on again. The module does no I/O.
+//! Finds the outputs that an earlier owner has made safe, so that its successor does not switch
+//! them on again. The module does no I/O.
 //!
-//! An owner writes a safe value before it reports the trip, and may be lost in between. The only evidence is then the device: it has the
-//! safe value in place of a setpoint that it had received.
+//! An owner writes a safe value before it reports the trip, and may be lost in between. The only
+//! evidence is then the device: it has the safe value in place of a setpoint that it had received.
 //!
 //! | evidence | inherited commands | `reassert` | latch |
 //! |---|---|---|---|
@@ -9,7 +10,8 @@
 //! | only the device, for a tag of a `protect` interlock | fail | skipped | yes, unless another of its outputs is on |
 //! | only the device, for the stage `interlock` or for `on_lease_loss = "safe"` | fail | applies | no |
 //!
-//! A power cut leaves the same evidence as the last row. A ramp that waits after an outage is therefore paused for a user instead.
+//! A power cut leaves the same evidence as the last row. A ramp that waits after an outage is
+//! therefore paused for a user instead.
 
 use crate::Moment;
 use crate::interlock::safe_values;
@@ -39,20 +41,40 @@ impl Output {
     fn of(machine: &Machine, tag: TagPath, was_owner_lost: bool) -> Option<Self> {
         let (device, spec) = machine.site().tag(&tag)?;
         let safe = spec.safe.clone()?;
-        let setpoint = machine.setpoint(&tag).filter(|setpoint| !spec.is_safe(&setpoint.value) && !machine.has_restore_hold(&tag))?;
-        let forcing: Vec<_> =
-            machine.interlocks_of(&tag).filter(|(_, view)| view.spec.stage.forces_safe() && view.defeat().is_none()).collect();
+        let setpoint = machine
+            .setpoint(&tag)
+            .filter(|setpoint| !spec.is_safe(&setpoint.value) && !machine.has_restore_hold(&tag))?;
+        let forcing: Vec<_> = machine
+            .interlocks_of(&tag)
+            .filter(|(_, view)| view.spec.stage.forces_safe() && view.defeat().is_none())
+            .collect();
         let drift = machine.drift(&tag);
-        let is_recorded = forcing.iter().any(|(_, view)| matches!(view.state.verdict, Some(Verdict::Tripped { .. })))
-            || (spec.takeover != Takeover::Safe && drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. })));
+        let is_recorded = forcing
+            .iter()
+            .any(|(_, view)| matches!(view.state.verdict, Some(Verdict::Tripped { .. })))
+            || (spec.takeover != Takeover::Safe
+                && drift.is_some_and(|drift| {
+                    matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. })
+                }));
         // A lost lease explains the safe value, and has its own alarm.
         let goes_safe = device.on_lease_loss == OnLeaseLoss::Safe;
-        let was_sent =
-            drift.is_none() && matches!(setpoint.state, CommandState::Dispatched | CommandState::Written | CommandState::Verified);
+        let was_sent = drift.is_none()
+            && matches!(
+                setpoint.state,
+                CommandState::Dispatched | CommandState::Written | CommandState::Verified
+            );
         let is_possible = was_owner_lost && was_sent && (goes_safe || !forcing.is_empty());
-        let latching = forcing.iter().filter(|(_, view)| view.spec.stage == InterlockStage::Protect && !goes_safe && !is_recorded);
+        let latching = forcing.iter().filter(|(_, view)| {
+            view.spec.stage == InterlockStage::Protect && !goes_safe && !is_recorded
+        });
         let latching = latching.map(|(name, _)| (*name).clone()).collect();
-        (is_recorded || is_possible).then(|| Self { tag: tag.clone(), safe, setpoint: setpoint.value.clone(), is_recorded, latching })
+        (is_recorded || is_possible).then(|| Self {
+            tag: tag.clone(),
+            safe,
+            setpoint: setpoint.value.clone(),
+            is_recorded,
+            latching,
+        })
     }
 
     /// Returns whether the policy `reassert` must not write the setpoint.
@@ -61,65 +83,112 @@ impl Output {
         self.is_recorded || !self.latching.is_empty()
     }
 
-    /// Returns whether the check after an outage keeps this output's ramp from continuing, so that the ramp need not fail.
+    /// Returns whether the check after an outage keeps this output's ramp from continuing, so that
+    /// the ramp need not fail.
     #[must_use]
     pub fn is_left_to_outage_check(&self, machine: &Machine) -> bool {
         !self.forbids_reassert()
             && machine.suspension(&Work::Ramp(self.tag.clone())).is_some()
-            && machine.ramp(&self.tag).is_some_and(|ramp| ramp.start.is_some())
+            && machine
+                .ramp(&self.tag)
+                .is_some_and(|ramp| ramp.start.is_some())
     }
 
     fn was_made_safe(&self, site: &SiteSpec, readings: Readings<'_>) -> bool {
         let shows = |value| shows(site, &self.tag, value, readings);
-        self.is_recorded || (shows(&self.safe) == Some(true) && shows(&self.setpoint) == Some(false))
+        self.is_recorded
+            || (shows(&self.safe) == Some(true) && shows(&self.setpoint) == Some(false))
     }
 }
 
-/// Returns whether only the device suggests that an owner, which was lost after `since`, has made an output safe.
+/// Returns whether only the device suggests that an owner, which was lost after `since`, has made
+/// an output safe.
 #[must_use]
-pub fn may_have_been_made_safe(machine: &Machine, tag: &TagPath, since: Timestamp, readings: Readings<'_>) -> bool {
-    let was_owner_lost = machine.takeovers().any(|grant| grant.segment == tag.segment() && grant.assigned >= since && is_loss(grant.cause));
+pub fn may_have_been_made_safe(
+    machine: &Machine,
+    tag: &TagPath,
+    since: Timestamp,
+    readings: Readings<'_>,
+) -> bool {
+    let was_owner_lost = machine.takeovers().any(|grant| {
+        grant.segment == tag.segment() && grant.assigned >= since && is_loss(grant.cause)
+    });
     Output::of(machine, tag.clone(), was_owner_lost)
         .is_some_and(|output| !output.is_recorded && output.was_made_safe(machine.site(), readings))
 }
 
 const fn is_loss(cause: TakeoverCause) -> bool {
-    matches!(cause, TakeoverCause::SessionExpired | TakeoverCause::Restarted)
+    matches!(
+        cause,
+        TakeoverCause::SessionExpired | TakeoverCause::Restarted
+    )
 }
 
 /// The open questions of one takeover.
 #[derive(Debug)]
 pub struct EarlierTrips {
     unread: Vec<Output>,
-    /// The interlocks that may have latched, each with the output that suggests it and the time of that reading.
+    /// The interlocks that may have latched, each with the output that suggests it and the time of
+    /// that reading.
     suspected: BTreeMap<Name, (TagPath, Moment)>,
 }
 
 impl EarlierTrips {
-    /// Call it at the start of an ownership, before the first verdict replaces the previous owner's.
+    /// Call it at the start of an ownership, before the first verdict replaces the previous
+    /// owner's.
     #[must_use]
     pub fn new(machine: &Machine, segment: &str, epoch: Epoch) -> Self {
-        let grant = machine.takeovers().rev().find(|takeover| takeover.segment == segment && takeover.epoch == epoch);
+        let grant = machine
+            .takeovers()
+            .rev()
+            .find(|takeover| takeover.segment == segment && takeover.epoch == epoch);
         let was_owner_lost = grant.is_some_and(|grant| is_loss(grant.cause));
-        let unread = machine.site().tags_of(segment).filter_map(|(tag, ..)| Output::of(machine, tag, was_owner_lost)).collect();
-        Self { unread, suspected: BTreeMap::new() }
+        let unread = machine
+            .site()
+            .tags_of(segment)
+            .filter_map(|(tag, ..)| Output::of(machine, tag, was_owner_lost))
+            .collect();
+        Self {
+            unread,
+            suspected: BTreeMap::new(),
+        }
     }
 
     /// Handles the first reading of a device, and returns its outputs that were made safe.
     #[must_use]
-    pub fn handle_read(&mut self, site: &SiteSpec, device: &Name, readings: Readings<'_>, now: Moment) -> Vec<Output> {
-        let of_device = self.unread.extract_if(.., |output| output.tag.device() == device.as_str());
-        let made_safe: Vec<_> = of_device.filter(|output| output.was_made_safe(site, readings)).collect();
+    pub fn handle_read(
+        &mut self,
+        site: &SiteSpec,
+        device: &Name,
+        readings: Readings<'_>,
+        now: Moment,
+    ) -> Vec<Output> {
+        let of_device = self
+            .unread
+            .extract_if(.., |output| output.tag.device() == device.as_str());
+        let made_safe: Vec<_> = of_device
+            .filter(|output| output.was_made_safe(site, readings))
+            .collect();
         for output in &made_safe {
-            self.suspected.extend(output.latching.iter().map(|name| (name.clone(), (output.tag.clone(), now))));
+            self.suspected.extend(
+                output
+                    .latching
+                    .iter()
+                    .map(|name| (name.clone(), (output.tag.clone(), now))),
+            );
         }
         made_safe
     }
 
-    /// Returns the interlocks that must trip now, each with the reason. A trip would have switched off all of an interlock's outputs, so
-    /// one that is still on ends the suspicion.
+    /// Returns the interlocks that must trip now, each with the reason. A trip would have switched
+    /// off all of an interlock's outputs, so one that is still on ends the suspicion.
     #[must_use]
-    pub fn take_trips(&mut self, site: &SiteSpec, readings: Readings<'_>, now: Moment) -> Vec<(Name, String)> {
+    pub fn take_trips(
+        &mut self,
+        site: &SiteSpec,
+        readings: Readings<'_>,
+        now: Moment,
+    ) -> Vec<(Name, String)> {
         let mut trips = vec![];
         self.suspected.retain(|interlock, (found, since)| {
             let others = safe_values(site, interlock).into_iter().filter(|(tag, _)| *tag != *found);
@@ -137,10 +206,15 @@ impl EarlierTrips {
     }
 }
 
-/// Returns whether a tag is set to a value. Its own reading decides if it has one, because a separate readback may lag.
+/// Returns whether a tag is set to a value. Its own reading decides if it has one, because a
+/// separate readback may lag.
 fn shows(site: &SiteSpec, tag: &TagPath, value: &Value, readings: Readings<'_>) -> Option<bool> {
     let (_, spec) = site.tag(tag)?;
     let verify = spec.verify.clone().filter(|_| !spec.access.is_readable());
-    let verify = TagSpec { verify, ..spec.clone() }.verification(&Name::new(tag.tag()).ok()?, value)?;
+    let verify = TagSpec {
+        verify,
+        ..spec.clone()
+    }
+    .verification(&Name::new(tag.tag()).ok()?, value)?;
     Some(readings(&tag.sibling(&verify.readback)?)?.within(value, verify.tolerance))
 }

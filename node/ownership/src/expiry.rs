@@ -1,4 +1,5 @@
-//! The expiry of sessions. Every node keeps a timer for each session, and the leader proposes to end a session whose timer has run out.
+//! The expiry of sessions. Every node keeps a timer for each session, and the leader proposes to
+//! end a session whose timer has run out.
 //!
 //! ```text
 //!  another renewal applied      timer ran out, and this node leads
@@ -7,18 +8,23 @@
 //!     +--------+  +---- elected: extend to the grace period  +-------------+
 //! ```
 //!
-//! A timer runs on this node's boot clock. Its duration is [`LeaseTerms::expiry_delay`] of the terms with which the holder opened the
-//! session. It starts when this node has applied the renewal. The holder counts its lease from the earlier moment at which it sent the
-//! renewal. That order holds on followers too, so a timer is safe to use after an election. The proposal names the last renewal that this
-//! node has seen. The state machine ends the session only if there is no newer one, so a renewal that is committed first wins.
+//! A timer runs on this node's boot clock. Its duration is [`LeaseTerms::expiry_delay`] of the
+//! terms with which the holder opened the session. It starts when this node has applied the
+//! renewal. The holder counts its lease from the earlier moment at which it sent the renewal. That
+//! order holds on followers too, so a timer is safe to use after an election. The proposal names
+//! the last renewal that this node has seen. The state machine ends the session only if there is no
+//! newer one, so a renewal that is committed first wins.
 //!
-//! No holder can renew while there is no leader. Two rules let healthy holders keep their sessions. Safety depends on neither.
+//! No holder can renew while there is no leader. Two rules let healthy holders keep their sessions.
+//! Safety depends on neither.
 //!
-//! - **A new leader gives every session a grace period.** After a short election, it ends before the timer does, and delays no takeover.
-//! - **Only the leader that decided an expiry may append it.** The caller must not forward the proposal to a later leader, because that
-//!   would bypass the later leader's grace period.
+//! - **A new leader gives every session a grace period.** After a short election, it ends before
+//!   the timer does, and delays no takeover.
+//! - **Only the leader that decided an expiry may append it.** The caller must not forward the
+//!   proposal to a later leader, because that would bypass the later leader's grace period.
 //!
-//! This module knows nothing of segments. The state machine reassigns them in the entry that ends the session.
+//! This module knows nothing of segments. The state machine reassigns them in the entry that ends
+//! the session.
 
 use crate::Moment;
 use labkeeper_machine::{LogCommand, Session};
@@ -26,8 +32,9 @@ use labkeeper_model::{LeaseTerms, NodeId, SessionId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The delay before an expiry is proposed again if the session has not ended. A commit takes a few milliseconds, so a proposal that is not
-/// committed after a quarter of a second has been lost. A lost proposal delays a takeover by at most this time.
+/// The delay before an expiry is proposed again if the session has not ended. A commit takes a few
+/// milliseconds, so a proposal that is not committed after a quarter of a second has been lost. A
+/// lost proposal delays a takeover by at most this time.
 pub const EXPIRE_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A proposal to end a session whose holder has not renewed it.
@@ -68,19 +75,33 @@ struct Timer {
 impl Timer {
     fn start(session: &Session, now: Moment) -> Self {
         let Session { id, seq, terms, .. } = *session;
-        Self { session: id, seq, terms, started: now, due: now.saturating_add(terms.expiry_delay()) }
+        Self {
+            session: id,
+            seq,
+            terms,
+            started: now,
+            due: now.saturating_add(terms.expiry_delay()),
+        }
     }
 
     /// Returns how long a leader that is elected at `now` waits for the holder, at least.
     ///
-    /// The minimum is `2 x renew + guard`. The holder's next renewal is due within `renew`. If its lease runs out first, it opens a new
-    /// session `guard` later. The second `renew` is for learning of the leader and for the request's transit.
+    /// The minimum is `2 x renew + guard`. The holder's next renewal is due within `renew`. If its
+    /// lease runs out first, it opens a new session `guard` later. The second `renew` is for
+    /// learning of the leader and for the request's transit.
     ///
-    /// After a longer outage, the holder may first have to reconnect, or wait for the timeout of a request to the previous leader. The
-    /// grace period therefore grows with the age of the timer, up to the timer's full duration.
+    /// After a longer outage, the holder may first have to reconnect, or wait for the timeout of a
+    /// request to the previous leader. The grace period therefore grows with the age of the timer,
+    /// up to the timer's full duration.
     fn grace_period(&self, now: Moment) -> Duration {
-        let minimum = self.terms.renew.saturating_mul(2).saturating_add(self.terms.guard);
-        now.saturating_since(self.started).max(minimum).min(self.terms.expiry_delay())
+        let minimum = self
+            .terms
+            .renew
+            .saturating_mul(2)
+            .saturating_add(self.terms.guard);
+        now.saturating_since(self.started)
+            .max(minimum)
+            .min(self.terms.expiry_delay())
     }
 }
 
@@ -91,7 +112,8 @@ impl Expiry {
         Self::default()
     }
 
-    /// Records whether this node is the leader in `term`. A new term of leadership extends every timer to the end of its grace period.
+    /// Records whether this node is the leader in `term`. A new term of leadership extends every
+    /// timer to the end of its grace period.
     pub fn handle_leadership(&mut self, leading: bool, term: u64, now: Moment) {
         if leading && self.term != Some(term) {
             for timer in self.timers.values_mut() {
@@ -101,30 +123,49 @@ impl Expiry {
         self.term = leading.then_some(term);
     }
 
-    /// Updates the timers from the sessions in this node's replica. Call it after each change of the sessions, in every role. `now` must
-    /// be read after the sessions.
-    pub fn handle_sessions<'a>(&mut self, sessions: impl IntoIterator<Item = (NodeId, &'a Session)>, now: Moment) {
+    /// Updates the timers from the sessions in this node's replica. Call it after each change of
+    /// the sessions, in every role. `now` must be read after the sessions.
+    pub fn handle_sessions<'a>(
+        &mut self,
+        sessions: impl IntoIterator<Item = (NodeId, &'a Session)>,
+        now: Moment,
+    ) {
         let mut before = std::mem::take(&mut self.timers);
         for (node, session) in sessions.into_iter().filter(|(_, session)| session.alive) {
-            let running = before.remove(&node).filter(|timer| (timer.session, timer.seq) == (session.id, session.seq));
-            self.timers.insert(node, running.unwrap_or_else(|| Timer::start(session, now)));
+            let running = before
+                .remove(&node)
+                .filter(|timer| (timer.session, timer.seq) == (session.id, session.seq));
+            self.timers
+                .insert(node, running.unwrap_or_else(|| Timer::start(session, now)));
         }
     }
 
     /// Returns when [`Expiry::handle_timeout`] is next due, and why.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<(Moment, &'static str)> {
-        self.timers.values().map(|timer| (timer.due, "a session was not renewed")).min().filter(|_| self.term.is_some())
+        self.timers
+            .values()
+            .map(|timer| (timer.due, "a session was not renewed"))
+            .min()
+            .filter(|_| self.term.is_some())
     }
 
-    /// Returns the expiries to propose now. Each is returned again periodically while its session is alive.
+    /// Returns the expiries to propose now. Each is returned again periodically while its session
+    /// is alive.
     #[must_use]
     pub fn handle_timeout(&mut self, now: Moment) -> Vec<Expire> {
         let is_leader = self.term.is_some();
-        let due = self.timers.iter_mut().filter(|(_, timer)| is_leader && now >= timer.due);
+        let due = self
+            .timers
+            .iter_mut()
+            .filter(|(_, timer)| is_leader && now >= timer.due);
         due.map(|(node, timer)| {
             timer.due = now.saturating_add(EXPIRE_RETRY_DELAY);
-            Expire { node: *node, session: timer.session, seq: timer.seq }
+            Expire {
+                node: *node,
+                session: timer.session,
+                seq: timer.seq,
+            }
         })
         .collect()
     }
@@ -141,7 +182,10 @@ mod tests {
 
     /// Returns a session without clock drift, for which a leader waits 1,900 ms.
     fn session(id: SessionId, seq: u64) -> Session {
-        let terms = LeaseTerms { drift_ppm: 0, ..LeaseTerms::default() };
+        let terms = LeaseTerms {
+            drift_ppm: 0,
+            ..LeaseTerms::default()
+        };
         Session {
             id,
             seq,
@@ -166,14 +210,34 @@ mod tests {
 
     #[test]
     fn session_expires_by_the_terms_of_its_holder() {
-        let slow =
-            Session { terms: LeaseTerms { lease: Duration::from_secs(3), ..session(SessionId(8), 0).terms }, ..session(SessionId(8), 0) };
+        let slow = Session {
+            terms: LeaseTerms {
+                lease: Duration::from_secs(3),
+                ..session(SessionId(8), 0).terms
+            },
+            ..session(SessionId(8), 0)
+        };
         let mut expiry = leading();
-        expiry.handle_sessions([(NodeId(1), &session(SessionId(7), 4)), (NodeId(2), &slow)], at(100));
-        assert_eq!(expiry.poll_timeout(), Some((at(2_000), "a session was not renewed")));
+        expiry.handle_sessions(
+            [(NodeId(1), &session(SessionId(7), 4)), (NodeId(2), &slow)],
+            at(100),
+        );
+        assert_eq!(
+            expiry.poll_timeout(),
+            Some((at(2_000), "a session was not renewed"))
+        );
         assert_eq!(expiry.handle_timeout(at(1_999)), []);
-        assert_eq!(expiry.handle_timeout(at(2_000)), [expire(NodeId(1), SessionId(7), 4)]);
-        assert_eq!(expiry.handle_timeout(at(3_500)), [expire(NodeId(1), SessionId(7), 4), expire(NodeId(2), SessionId(8), 0)]);
+        assert_eq!(
+            expiry.handle_timeout(at(2_000)),
+            [expire(NodeId(1), SessionId(7), 4)]
+        );
+        assert_eq!(
+            expiry.handle_timeout(at(3_500)),
+            [
+                expire(NodeId(1), SessionId(7), 4),
+                expire(NodeId(2), SessionId(8), 0)
+            ]
+        );
     }
 
     #[test]
@@ -194,9 +258,24 @@ mod tests {
         expiry.handle_sessions([(NodeId(1), &session(SessionId(7), 4))], at(0));
         assert_eq!(expiry.handle_timeout(at(1_900)).len(), 1);
         assert_eq!(expiry.handle_timeout(at(2_149)), []);
-        assert_eq!(expiry.handle_timeout(at(2_150)), [expire(NodeId(1), SessionId(7), 4)]);
-        expiry.handle_sessions([(NodeId(1), &Session { alive: false, ..session(SessionId(7), 4) })], at(2_200));
-        assert_eq!((expiry.poll_timeout(), expiry.handle_timeout(at(60_000))), (None, vec![]));
+        assert_eq!(
+            expiry.handle_timeout(at(2_150)),
+            [expire(NodeId(1), SessionId(7), 4)]
+        );
+        expiry.handle_sessions(
+            [(
+                NodeId(1),
+                &Session {
+                    alive: false,
+                    ..session(SessionId(7), 4)
+                },
+            )],
+            at(2_200),
+        );
+        assert_eq!(
+            (expiry.poll_timeout(), expiry.handle_timeout(at(60_000))),
+            (None, vec![])
+        );
     }
 
     /// Returns a follower that applied a renewal at time zero.
@@ -209,21 +288,43 @@ mod tests {
     #[test]
     fn only_the_leader_proposes_an_expiry() {
         let mut expiry = following();
-        assert_eq!((expiry.poll_timeout(), expiry.handle_timeout(at(60_000))), (None, vec![]));
+        assert_eq!(
+            (expiry.poll_timeout(), expiry.handle_timeout(at(60_000))),
+            (None, vec![])
+        );
         expiry.handle_leadership(true, 2, at(60_000));
         expiry.handle_leadership(false, 3, at(60_100));
-        assert_eq!((expiry.poll_timeout(), expiry.handle_timeout(at(120_000))), (None, vec![]));
+        assert_eq!(
+            (expiry.poll_timeout(), expiry.handle_timeout(at(120_000))),
+            (None, vec![])
+        );
     }
 
     #[test]
     fn new_leader_keeps_its_timers_and_extends_them_to_the_grace_period() {
-        // The timer is kept up to 900 ms. The grace period is then 1,000 ms, then the timer's age, and at most 1,900 ms.
-        for (elected, due) in [(100, 1_900), (900, 1_900), (950, 1_950), (1_400, 2_800), (1_900, 3_800), (60_000, 61_900)] {
+        // The timer is kept up to 900 ms. The grace period is then 1,000 ms, then the timer's age,
+        // and at most 1,900 ms.
+        for (elected, due) in [
+            (100, 1_900),
+            (900, 1_900),
+            (950, 1_950),
+            (1_400, 2_800),
+            (1_900, 3_800),
+            (60_000, 61_900),
+        ] {
             let mut expiry = following();
             expiry.handle_leadership(true, 2, at(elected));
             expiry.handle_sessions([(NodeId(1), &session(SessionId(7), 4))], at(elected));
-            assert_eq!(expiry.handle_timeout(at(due - 1)), [], "elected at {elected}");
-            assert_eq!(expiry.handle_timeout(at(due)), [expire(NodeId(1), SessionId(7), 4)], "elected at {elected}");
+            assert_eq!(
+                expiry.handle_timeout(at(due - 1)),
+                [],
+                "elected at {elected}"
+            );
+            assert_eq!(
+                expiry.handle_timeout(at(due)),
+                [expire(NodeId(1), SessionId(7), 4)],
+                "elected at {elected}"
+            );
         }
     }
 
@@ -240,7 +341,11 @@ mod tests {
         let mut expiry = following();
         expiry.handle_leadership(true, 3, at(2_000));
         expiry.handle_leadership(true, 3, at(2_400));
-        assert_eq!(expiry.poll_timeout().map(|due| due.0), Some(at(3_900)), "a repeated notification of the same term must change nothing");
+        assert_eq!(
+            expiry.poll_timeout().map(|due| due.0),
+            Some(at(3_900)),
+            "a repeated notification of the same term must change nothing"
+        );
         expiry.handle_leadership(true, 5, at(2_500));
         assert_eq!(expiry.poll_timeout().map(|due| due.0), Some(at(4_400)));
     }

@@ -1,7 +1,9 @@
-//! Decides when a tripped interlock sends a tag's stop action. The module does no I/O, and the caller supplies the time.
+//! Decides when a tripped interlock sends a tag's stop action. The module does no I/O, and the
+//! caller supplies the time.
 //!
-//! The stop is sent at the trip, because a move may be about to start. It is repeated for as long as the device is not confirmed at rest.
-//! A stop wears no memory in the device, so the attempts do not back off.
+//! The stop is sent at the trip, because a move may be about to start. It is repeated for as long
+//! as the device is not confirmed at rest. A stop wears no memory in the device, so the attempts do
+//! not back off.
 
 use crate::Moment;
 use crate::arrival::Motion;
@@ -10,9 +12,11 @@ use std::time::Duration;
 
 /// The time between two stops. It allows for two polls at the default interval.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How long a readback must keep its value to count as still, unless two of its polls take longer. It equals four default poll intervals.
+/// How long a readback must keep its value to count as still, unless two of its polls take longer.
+/// It equals four default poll intervals.
 const STILL_AFTER: Duration = Duration::from_secs(2);
-/// The same time for a slow move. It is also the longest that an alarm outlasts such a move, which an operator can still wait for.
+/// The same time for a slow move. It is also the longest that an alarm outlasts such a move, which
+/// an operator can still wait for.
 const STILL_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// The stops of one tag during one trip.
@@ -28,7 +32,8 @@ pub struct ForcedStop {
     drift: Drift,
 }
 
-/// The latest changes of a readback in one direction. Three of them show a move, even if they are far apart.
+/// The latest changes of a readback in one direction. Three of them show a move, even if they are
+/// far apart.
 #[derive(Debug, Default)]
 struct Drift {
     is_rising: bool,
@@ -37,42 +42,85 @@ struct Drift {
 
 impl Drift {
     fn record(&mut self, is_rising: bool, now: Moment) {
-        let [_, first, second] = if is_rising == self.is_rising { self.changed_at } else { [None; 3] };
-        *self = Self { is_rising, changed_at: [first, second, Some(now)] };
+        let [_, first, second] = if is_rising == self.is_rising {
+            self.changed_at
+        } else {
+            [None; 3]
+        };
+        *self = Self {
+            is_rising,
+            changed_at: [first, second, Some(now)],
+        };
     }
 
     /// Returns the time within which the next change follows if the move continues.
     fn pause_max(&self) -> Duration {
-        let [Some(first), Some(second), Some(third)] = self.changed_at else { return Duration::ZERO };
-        let pause = second.saturating_since(first).min(third.saturating_since(second));
-        if pause < STILL_AFTER_MAX { STILL_AFTER_MAX.min(2 * pause) } else { Duration::ZERO }
+        let [Some(first), Some(second), Some(third)] = self.changed_at else {
+            return Duration::ZERO;
+        };
+        let pause = second
+            .saturating_since(first)
+            .min(third.saturating_since(second));
+        if pause < STILL_AFTER_MAX {
+            STILL_AFTER_MAX.min(2 * pause)
+        } else {
+            Duration::ZERO
+        }
     }
 }
 
 impl ForcedStop {
-    /// Derives the motion of a device without a `done` tag from its readback, which is `None` if it cannot be read.
-    pub fn motion_of_readback(&mut self, readback: Option<(&Value, f64)>, poll: Duration, now: Moment) -> Motion {
-        let Some((value, tolerance)) = readback else { return Motion::Unreadable("its readback is not good".into()) };
-        if self.position.as_ref().is_none_or(|position| !position.within(value, tolerance)) {
-            if let Some((from, to)) = self.position.as_ref().and_then(Value::as_f64).zip(value.as_f64()) {
+    /// Derives the motion of a device without a `done` tag from its readback, which is `None` if it
+    /// cannot be read.
+    pub fn motion_of_readback(
+        &mut self,
+        readback: Option<(&Value, f64)>,
+        poll: Duration,
+        now: Moment,
+    ) -> Motion {
+        let Some((value, tolerance)) = readback else {
+            return Motion::Unreadable("its readback is not good".into());
+        };
+        if self
+            .position
+            .as_ref()
+            .is_none_or(|position| !position.within(value, tolerance))
+        {
+            if let Some((from, to)) = self
+                .position
+                .as_ref()
+                .and_then(Value::as_f64)
+                .zip(value.as_f64())
+            {
                 self.drift.record(to > from, now);
             }
             self.moved_at = self.position.replace(value.clone()).map(|_| now);
         }
-        let is_moving = self.moved_at.is_some_and(|at| now.saturating_since(at) < STILL_AFTER.max(2 * poll).max(self.drift.pause_max()));
-        if is_moving { Motion::Moving("its readback is changing".into()) } else { Motion::Unreported }
+        let is_moving = self.moved_at.is_some_and(|at| {
+            now.saturating_since(at) < STILL_AFTER.max(2 * poll).max(self.drift.pause_max())
+        });
+        if is_moving {
+            Motion::Moving("its readback is changing".into())
+        } else {
+            Motion::Unreported
+        }
     }
 
-    /// Combines `done` with the latest result of [`Self::motion_of_readback`]. A readback may lag, so it contradicts `done` only if it
-    /// keeps changing.
+    /// Combines `done` with the latest result of [`Self::motion_of_readback`]. A readback may lag,
+    /// so it contradicts `done` only if it keeps changing.
     pub fn combine(&mut self, done: Motion, readback: Motion) -> Motion {
         let is_contradicted = done == Motion::AtRest && matches!(readback, Motion::Moving(_));
-        self.first_moved_at = self.first_moved_at.or(self.moved_at).filter(|_| is_contradicted);
+        self.first_moved_at = self
+            .first_moved_at
+            .or(self.moved_at)
+            .filter(|_| is_contradicted);
         if done != Motion::AtRest {
             self.moved_at = None;
         }
-        let keeps_changing =
-            self.first_moved_at.zip(self.moved_at).is_some_and(|(first, last)| last.saturating_since(first) >= RETRY_DELAY);
+        let keeps_changing = self
+            .first_moved_at
+            .zip(self.moved_at)
+            .is_some_and(|(first, last)| last.saturating_since(first) >= RETRY_DELAY);
         if keeps_changing { readback } else { done }
     }
 
@@ -83,14 +131,19 @@ impl ForcedStop {
             (_, None) => Some("its stop has not been sent".into()),
             (Motion::AtRest | Motion::Short(_), _) | (Motion::Unreported, Some(Ok(()))) => None,
             (_, Some(Err(error))) => Some(format!("its stop was {error}")),
-            (Motion::Unreadable(reason) | Motion::Moving(reason) | Motion::Faulty(reason), _) => Some(format!("after its stop, {reason}")),
+            (Motion::Unreadable(reason) | Motion::Moving(reason) | Motion::Faulty(reason), _) => {
+                Some(format!("after its stop, {reason}"))
+            }
         }
     }
 
-    /// Returns whether to send the stop of a device in doubt now. If so, pass the result to [`Self::handle_outcome`].
+    /// Returns whether to send the stop of a device in doubt now. If so, pass the result to
+    /// [`Self::handle_outcome`].
     #[must_use]
     pub fn is_due(&mut self, now: Moment) -> bool {
-        let is_due = self.last_attempt.is_none_or(|last| now.saturating_since(last) >= RETRY_DELAY);
+        let is_due = self
+            .last_attempt
+            .is_none_or(|last| now.saturating_since(last) >= RETRY_DELAY);
         if is_due {
             self.last_attempt = Some(now);
         }
@@ -113,8 +166,17 @@ mod tests {
     #[test]
     fn readback_that_keeps_changing_contradicts_done() {
         let mut stop = ForcedStop::default();
-        let at_rest = [(0, 1.0), (500, 2.0), (1_400, 2.0), (1_500, 3.0), (3_500, 3.0), (4_000, 4.0)].map(|(ms, value)| {
-            let readback = stop.motion_of_readback(Some((&Value::F64(value), 0.5)), Duration::ZERO, at(ms));
+        let at_rest = [
+            (0, 1.0),
+            (500, 2.0),
+            (1_400, 2.0),
+            (1_500, 3.0),
+            (3_500, 3.0),
+            (4_000, 4.0),
+        ]
+        .map(|(ms, value)| {
+            let readback =
+                stop.motion_of_readback(Some((&Value::F64(value), 0.5)), Duration::ZERO, at(ms));
             stop.combine(Motion::AtRest, readback) == Motion::AtRest
         });
         assert_eq!(at_rest, [true, true, true, false, true, true]);
@@ -124,8 +186,20 @@ mod tests {
     fn slow_move_lasts_between_its_changes_but_noise_does_not() {
         for (third, is_move) in [(3.0, true), (1.0, false)] {
             let mut stop = ForcedStop::default();
-            let is_moving = [(0, 0.0), (7, 1.0), (14, 2.0), (21, third), (28, third), (35, third)].map(|(second, value)| {
-                stop.motion_of_readback(Some((&Value::F64(value), 0.5)), Duration::ZERO, at(second * 1_000)) != Motion::Unreported
+            let is_moving = [
+                (0, 0.0),
+                (7, 1.0),
+                (14, 2.0),
+                (21, third),
+                (28, third),
+                (35, third),
+            ]
+            .map(|(second, value)| {
+                stop.motion_of_readback(
+                    Some((&Value::F64(value), 0.5)),
+                    Duration::ZERO,
+                    at(second * 1_000),
+                ) != Motion::Unreported
             });
             assert_eq!(is_moving, [false, true, true, true, is_move, false]);
         }
@@ -135,14 +209,22 @@ mod tests {
     fn stop_is_sent_at_the_trip_and_while_the_device_moves() {
         let mut stop = ForcedStop::default();
         assert!(stop.doubt(Motion::AtRest).is_some());
-        assert_eq!([0, 999, 1_000].map(|ms| stop.is_due(at(ms))), [true, false, true]);
+        assert_eq!(
+            [0, 999, 1_000].map(|ms| stop.is_due(at(ms))),
+            [true, false, true]
+        );
         stop.handle_outcome(Err("refused".into()));
         assert!(stop.doubt(Motion::Unreported).is_some() && stop.doubt(Motion::AtRest).is_none());
         stop.handle_outcome(Ok(()));
-        let doubts = [(0, 1.0), (1, 1.4), (2, 1.8), (2_001, 1.8), (2_002, 1.8)].map(|(ms, value)| {
-            let motion = stop.motion_of_readback(Some((&Value::F64(value), 0.5)), Duration::ZERO, at(ms));
-            stop.doubt(motion).is_some()
-        });
+        let doubts =
+            [(0, 1.0), (1, 1.4), (2, 1.8), (2_001, 1.8), (2_002, 1.8)].map(|(ms, value)| {
+                let motion = stop.motion_of_readback(
+                    Some((&Value::F64(value), 0.5)),
+                    Duration::ZERO,
+                    at(ms),
+                );
+                stop.doubt(motion).is_some()
+            });
         assert_eq!(doubts, [false, false, true, true, false]);
     }
 }

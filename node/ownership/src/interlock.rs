@@ -1,5 +1,5 @@
-//! The segment owner's evaluation of one interlock. Turns the evaluated requirement into a verdict, and derives its consequences. The
-//! module does no I/O, and the caller supplies the time.
+//! The segment owner's evaluation of one interlock. Turns the evaluated requirement into a verdict,
+//! and derives its consequences. The module does no I/O, and the caller supplies the time.
 //!
 //! ```text
 //!              holds                            violated, or indeterminate
@@ -10,25 +10,29 @@
 //!      └───────────────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Every ownership begins in the **unknown** state, because the devices have not been read yet. Commands are refused as if the interlock
-//! had tripped. But only a latch forces safe values, and no trip is reported, because a takeover by itself is not a trip.
+//! Every ownership begins in the **unknown** state, because the devices have not been read yet.
+//! Commands are refused as if the interlock had tripped. But only a latch forces safe values, and
+//! no trip is reported, because a takeover by itself is not a trip.
 //!
-//! **A trip is never lost.** It takes effect at once, and stays until it is recorded in the replicated state. So even a momentary violation
-//! latches a `protect` interlock, which then needs a reset. Recovery takes [`RECOVERY_DELAY`]. A flapping input therefore costs at most two
-//! log entries per second, and does not make a valve flap.
+//! **A trip is never lost.** It takes effect at once, and stays until it is recorded in the
+//! replicated state. So even a momentary violation latches a `protect` interlock, which then needs
+//! a reset. Recovery takes [`RECOVERY_DELAY`]. A flapping input therefore costs at most two log
+//! entries per second, and does not make a valve flap.
 //!
-//! The replicated state handles latching, resets and defeats, and is passed in as a [`RecordedInterlock`]. This module knows nothing of
-//! expressions or devices.
+//! The replicated state handles latching, resets and defeats, and is passed in as a
+//! [`RecordedInterlock`]. This module knows nothing of expressions or devices.
 
 use crate::Moment;
 use labkeeper_model::site::{InterlockSpec, InterlockStage, SiteSpec};
 use labkeeper_model::{Name, TagPath, Value};
 use std::time::Duration;
 
-/// How long a requirement must hold again before the interlock counts as healthy. It equals two default poll intervals.
+/// How long a requirement must hold again before the interlock counts as healthy. It equals two
+/// default poll intervals.
 pub const RECOVERY_DELAY: Duration = Duration::from_secs(1);
-/// The shortest grace period, in which a new owner must read the requirement's inputs before the interlock trips. It equals the time that a
-/// takeover waits for unresponsive devices ([`crate::takeover::REPORT_AFTER`]). The interlock's `max_age` is used instead if it is longer.
+/// The shortest grace period, in which a new owner must read the requirement's inputs before the
+/// interlock trips. It equals the time that a takeover waits for unresponsive devices
+/// ([`crate::takeover::REPORT_AFTER`]). The interlock's `max_age` is used instead if it is longer.
 const GRACE_MIN: Duration = crate::takeover::REPORT_AFTER;
 
 /// The result of evaluating an interlock's requirement.
@@ -79,7 +83,12 @@ impl Interlock {
     #[must_use]
     pub fn new(spec: &InterlockSpec, now: Moment) -> Self {
         let grace_until = Self::grace_end(spec.max_age, now);
-        Self { stage: spec.stage, grace_until, verdict: Verdict::Unknown, steady_since: None }
+        Self {
+            stage: spec.stage,
+            grace_until,
+            verdict: Verdict::Unknown,
+            steady_since: None,
+        }
     }
 
     /// Returns the end of a grace period that begins at `now`.
@@ -99,8 +108,9 @@ impl Interlock {
         self.grace_until
     }
 
-    /// Records that an input is missing because its device is restarting. As after a takeover, a healthy interlock is then unknown until
-    /// `grace_until`. A tripped or latched one keeps forcing its tags.
+    /// Records that an input is missing because its device is restarting. As after a takeover, a
+    /// healthy interlock is then unknown until `grace_until`. A tripped or latched one keeps
+    /// forcing its tags.
     pub fn await_inputs(&mut self, grace_until: Moment, record: RecordedInterlock) {
         if self.verdict == Verdict::Healthy && !record.is_latched {
             (self.verdict, self.grace_until) = (Verdict::Unknown, grace_until);
@@ -132,11 +142,14 @@ impl Interlock {
         &self.verdict
     }
 
-    /// Returns whether the verdict must be reported, because it is not yet recorded in the replicated state.
+    /// Returns whether the verdict must be reported, because it is not yet recorded in the
+    /// replicated state.
     #[must_use]
     pub const fn differs_from(&self, record: RecordedInterlock) -> bool {
         match (&self.verdict, record.tripped) {
-            (Verdict::Unknown, _) | (Verdict::Healthy, Some(false)) | (Verdict::Tripped(_), Some(true)) => false,
+            (Verdict::Unknown, _)
+            | (Verdict::Healthy, Some(false))
+            | (Verdict::Tripped(_), Some(true)) => false,
             (Verdict::Healthy | Verdict::Tripped(_), _) => true,
         }
     }
@@ -157,26 +170,44 @@ impl Interlock {
     }
 }
 
-/// Returns why an interlock blocks writes to its tags right now, or `None` if it does not. Pass a freshly evaluated requirement, so that no
-/// write can slip through between two regular evaluations.
+/// Returns why an interlock blocks writes to its tags right now, or `None` if it does not. Pass a
+/// freshly evaluated requirement, so that no write can slip through between two regular
+/// evaluations.
 #[must_use]
-pub fn block_reason(verdict: &Verdict, requirement: &Requirement, record: RecordedInterlock) -> Option<String> {
+pub fn block_reason(
+    verdict: &Verdict,
+    requirement: &Requirement,
+    record: RecordedInterlock,
+) -> Option<String> {
     if record.is_defeated {
         return None;
     }
     match (requirement, verdict) {
-        (Requirement::Violated(reason) | Requirement::Indeterminate(reason), _) => Some(reason.clone()),
+        (Requirement::Violated(reason) | Requirement::Indeterminate(reason), _) => {
+            Some(reason.clone())
+        }
         (Requirement::Holds, Verdict::Tripped(reason)) => Some(format!("tripped: {reason}")),
-        (Requirement::Holds, Verdict::Unknown) => Some("its state has been unknown since the segment was taken over".into()),
-        (Requirement::Holds, Verdict::Healthy) if record.is_latched => Some("it has tripped and was not reset".into()),
+        (Requirement::Holds, Verdict::Unknown) => {
+            Some("its state has been unknown since the segment was taken over".into())
+        }
+        (Requirement::Holds, Verdict::Healthy) if record.is_latched => {
+            Some("it has tripped and was not reset".into())
+        }
         (Requirement::Holds, Verdict::Healthy) => None,
     }
 }
 
-/// Returns the tags that an interlock forces, with their safe values. Actions are excluded: they are never written to reach a safe state.
+/// Returns the tags that an interlock forces, with their safe values. Actions are excluded: they
+/// are never written to reach a safe state.
 #[must_use]
 pub fn safe_values(site: &SiteSpec, interlock: &Name) -> Vec<(TagPath, Value)> {
-    let Some(spec) = site.interlocks.get(interlock).filter(|spec| spec.stage.forces_safe()) else { return vec![] };
+    let Some(spec) = site
+        .interlocks
+        .get(interlock)
+        .filter(|spec| spec.stage.forces_safe())
+    else {
+        return vec![];
+    };
     let safe = |path: &TagPath| {
         let (_, tag) = site.tag(path).filter(|(_, tag)| tag.action.is_none())?;
         Some((path.clone(), tag.safe.clone()?))
@@ -184,9 +215,17 @@ pub fn safe_values(site: &SiteSpec, interlock: &Name) -> Vec<(TagPath, Value)> {
     spec.tags.iter().filter_map(safe).collect()
 }
 
-/// Returns the interlocks that a segment's owner evaluates, with their names. All tags of an interlock are in one segment.
-pub fn of_segment<'a>(site: &'a SiteSpec, segment: &'a str) -> impl Iterator<Item = (&'a Name, &'a InterlockSpec)> {
-    site.interlocks.iter().filter(move |(_, spec)| spec.tags.first().is_some_and(|tag| tag.segment() == segment))
+/// Returns the interlocks that a segment's owner evaluates, with their names. All tags of an
+/// interlock are in one segment.
+pub fn of_segment<'a>(
+    site: &'a SiteSpec,
+    segment: &'a str,
+) -> impl Iterator<Item = (&'a Name, &'a InterlockSpec)> {
+    site.interlocks.iter().filter(move |(_, spec)| {
+        spec.tags
+            .first()
+            .is_some_and(|tag| tag.segment() == segment)
+    })
 }
 
 #[cfg(test)]

@@ -2,16 +2,35 @@ use super::*;
 use labkeeper_model::site::{ActionSpec, DeviceSpec, TagSpec};
 use std::collections::BTreeMap;
 
-const HEALTHY: RecordedInterlock = RecordedInterlock { tripped: Some(false), is_latched: false, is_defeated: false };
-const TRIPPED: RecordedInterlock = RecordedInterlock { tripped: Some(true), is_latched: false, is_defeated: false };
-const UNREPORTED: RecordedInterlock = RecordedInterlock { tripped: None, is_latched: false, is_defeated: false };
+const HEALTHY: RecordedInterlock = RecordedInterlock {
+    tripped: Some(false),
+    is_latched: false,
+    is_defeated: false,
+};
+const TRIPPED: RecordedInterlock = RecordedInterlock {
+    tripped: Some(true),
+    is_latched: false,
+    is_defeated: false,
+};
+const UNREPORTED: RecordedInterlock = RecordedInterlock {
+    tripped: None,
+    is_latched: false,
+    is_defeated: false,
+};
 
 fn ms(at: u64) -> Moment {
     Moment(at * 1_000_000)
 }
 
 fn interlock(stage: InterlockStage) -> Interlock {
-    Interlock::new(&InterlockSpec { stage, max_age: Duration::from_secs(1), ..InterlockSpec::default() }, ms(0))
+    Interlock::new(
+        &InterlockSpec {
+            stage,
+            max_age: Duration::from_secs(1),
+            ..InterlockSpec::default()
+        },
+        ms(0),
+    )
 }
 
 fn violated() -> Requirement {
@@ -44,23 +63,42 @@ fn takeover_does_not_trip_the_interlock() {
     fresh.handle(indeterminate(), UNREPORTED, ms(0));
     fresh.handle(indeterminate(), UNREPORTED, ms(2_999));
     assert_eq!(fresh.verdict(), &Verdict::Unknown);
-    assert!(!fresh.differs_from(UNREPORTED) && !fresh.forces(UNREPORTED), "nothing must be reported or forced");
-    assert!(block_reason(fresh.verdict(), &Requirement::Holds, UNREPORTED).is_some(), "writes must be blocked");
+    assert!(
+        !fresh.differs_from(UNREPORTED) && !fresh.forces(UNREPORTED),
+        "nothing must be reported or forced"
+    );
+    assert!(
+        block_reason(fresh.verdict(), &Requirement::Holds, UNREPORTED).is_some(),
+        "writes must be blocked"
+    );
     fresh.handle(Requirement::Holds, UNREPORTED, ms(2_999));
-    assert_eq!((fresh.verdict(), fresh.differs_from(UNREPORTED)), (&Verdict::Healthy, true));
+    assert_eq!(
+        (fresh.verdict(), fresh.differs_from(UNREPORTED)),
+        (&Verdict::Healthy, true)
+    );
 }
 
 #[test]
 fn missing_inputs_trip_after_the_grace_period() {
     let mut no_inputs = interlock(InterlockStage::Interlock);
     no_inputs.handle(indeterminate(), UNREPORTED, ms(3_000));
-    assert_eq!(no_inputs.verdict(), &Verdict::Tripped("temperature is not read".into()));
+    assert_eq!(
+        no_inputs.verdict(),
+        &Verdict::Tripped("temperature is not read".into())
+    );
     assert!(no_inputs.forces(UNREPORTED));
 
-    let slow_inputs = InterlockSpec { max_age: Duration::from_secs(60), ..InterlockSpec::default() };
+    let slow_inputs = InterlockSpec {
+        max_age: Duration::from_secs(60),
+        ..InterlockSpec::default()
+    };
     let mut slow_inputs = Interlock::new(&slow_inputs, ms(0));
     slow_inputs.handle(indeterminate(), UNREPORTED, ms(59_999));
-    assert_eq!(slow_inputs.verdict(), &Verdict::Unknown, "the grace period must be at least `max_age`");
+    assert_eq!(
+        slow_inputs.verdict(),
+        &Verdict::Unknown,
+        "the grace period must be at least `max_age`"
+    );
 }
 
 #[test]
@@ -69,7 +107,10 @@ fn violation_or_lost_input_trips_at_once() {
         let mut healthy = interlock(InterlockStage::Interlock);
         healthy.handle(Requirement::Holds, UNREPORTED, ms(0));
         healthy.handle(requirement.clone(), HEALTHY, ms(1));
-        assert!(tripped(&healthy) && healthy.differs_from(HEALTHY) && healthy.forces(HEALTHY), "{requirement:?}");
+        assert!(
+            tripped(&healthy) && healthy.differs_from(HEALTHY) && healthy.forces(HEALTHY),
+            "{requirement:?}"
+        );
     }
 }
 
@@ -80,9 +121,15 @@ fn momentary_trip_lasts_until_it_is_committed() {
     momentary.handle(violated(), HEALTHY, ms(10));
     momentary.handle(Requirement::Holds, HEALTHY, ms(20));
     momentary.handle(Requirement::Holds, HEALTHY, ms(60_000));
-    assert!(tripped(&momentary), "the trip must last until it is committed");
+    assert!(
+        tripped(&momentary),
+        "the trip must last until it is committed"
+    );
     momentary.handle(Requirement::Holds, TRIPPED, ms(60_001));
-    assert_eq!((momentary.verdict(), momentary.differs_from(TRIPPED)), (&Verdict::Healthy, true));
+    assert_eq!(
+        (momentary.verdict(), momentary.differs_from(TRIPPED)),
+        (&Verdict::Healthy, true)
+    );
 }
 
 #[test]
@@ -102,22 +149,51 @@ fn flapping_input_does_not_make_the_verdict_flap() {
 
 #[test]
 fn only_forcing_stages_force_and_a_latch_keeps_forcing() {
-    for (stage, forces) in [(InterlockStage::Permit, false), (InterlockStage::Interlock, true), (InterlockStage::Protect, true)] {
+    for (stage, forces) in [
+        (InterlockStage::Permit, false),
+        (InterlockStage::Interlock, true),
+        (InterlockStage::Protect, true),
+    ] {
         let mut tripped = interlock(stage);
         tripped.handle(violated(), UNREPORTED, ms(0));
         assert_eq!(tripped.forces(UNREPORTED), forces, "{stage:?}");
-        assert!(!tripped.forces(RecordedInterlock { is_defeated: true, ..TRIPPED }), "{stage:?} is defeated");
+        assert!(
+            !tripped.forces(RecordedInterlock {
+                is_defeated: true,
+                ..TRIPPED
+            }),
+            "{stage:?} is defeated"
+        );
     }
     let mut latched = interlock(InterlockStage::Protect);
-    assert!(latched.forces(RecordedInterlock { is_latched: true, ..UNREPORTED }), "a latch needs no input");
+    assert!(
+        latched.forces(RecordedInterlock {
+            is_latched: true,
+            ..UNREPORTED
+        }),
+        "a latch needs no input"
+    );
     latched.handle(Requirement::Holds, UNREPORTED, ms(0));
-    assert!(latched.forces(RecordedInterlock { is_latched: true, ..HEALTHY }), "a latch must force until it is reset");
+    assert!(
+        latched.forces(RecordedInterlock {
+            is_latched: true,
+            ..HEALTHY
+        }),
+        "a latch must force until it is reset"
+    );
 }
 
 #[test]
 fn write_check_uses_the_current_evaluation() {
-    let latched = RecordedInterlock { is_latched: true, ..HEALTHY };
-    let defeated = RecordedInterlock { is_defeated: true, is_latched: true, ..TRIPPED };
+    let latched = RecordedInterlock {
+        is_latched: true,
+        ..HEALTHY
+    };
+    let defeated = RecordedInterlock {
+        is_defeated: true,
+        is_latched: true,
+        ..TRIPPED
+    };
     let was_tripped = Verdict::Tripped("temperature was 90 degC".into());
     let cases = [
         (Verdict::Healthy, Requirement::Holds, HEALTHY, true),
@@ -129,7 +205,11 @@ fn write_check_uses_the_current_evaluation() {
         (was_tripped, violated(), defeated, true),
     ];
     for (verdict, requirement, record, may_write) in cases {
-        assert_eq!(block_reason(&verdict, &requirement, record).is_none(), may_write, "{verdict:?} {requirement:?} {record:?}");
+        assert_eq!(
+            block_reason(&verdict, &requirement, record).is_none(),
+            may_write,
+            "{verdict:?} {requirement:?} {record:?}"
+        );
     }
 }
 
@@ -137,16 +217,38 @@ fn write_check_uses_the_current_evaluation() {
 fn actions_are_never_forced() {
     let name = |text: &str| Name::new(text).expect("a name");
     let path = |tag: &str| TagPath::new(&name("hall"), &name("plc-1"), &name(tag));
-    let tag = |action| TagSpec { safe: Some(Value::Bool(false)), action, ..TagSpec::default() };
-    let tags = [(name("valve"), tag(None)), (name("start"), tag(Some(ActionSpec::default())))].into();
-    let device = DeviceSpec { segment: name("hall"), tags, ..DeviceSpec::default() };
-    let spec = |stage| InterlockSpec { stage, tags: vec![path("valve"), path("start")], ..InterlockSpec::default() };
+    let tag = |action| TagSpec {
+        safe: Some(Value::Bool(false)),
+        action,
+        ..TagSpec::default()
+    };
+    let tags = [
+        (name("valve"), tag(None)),
+        (name("start"), tag(Some(ActionSpec::default()))),
+    ]
+    .into();
+    let device = DeviceSpec {
+        segment: name("hall"),
+        tags,
+        ..DeviceSpec::default()
+    };
+    let spec = |stage| InterlockSpec {
+        stage,
+        tags: vec![path("valve"), path("start")],
+        ..InterlockSpec::default()
+    };
     let site = SiteSpec {
         devices: BTreeMap::from([(name("plc-1"), device)]),
-        interlocks: BTreeMap::from([(name("door"), spec(InterlockStage::Interlock)), (name("permit"), spec(InterlockStage::Permit))]),
+        interlocks: BTreeMap::from([
+            (name("door"), spec(InterlockStage::Interlock)),
+            (name("permit"), spec(InterlockStage::Permit)),
+        ]),
         ..SiteSpec::default()
     };
-    assert_eq!(safe_values(&site, &name("door")), [(path("valve"), Value::Bool(false))]);
+    assert_eq!(
+        safe_values(&site, &name("door")),
+        [(path("valve"), Value::Bool(false))]
+    );
     assert_eq!(safe_values(&site, &name("permit")), []);
     assert_eq!(of_segment(&site, "hall").count(), 2);
     assert_eq!(of_segment(&site, "cryo").count(), 0);

@@ -1,5 +1,5 @@
-//! Writes one setpoint from the replicated state to its device, and verifies it. This state machine does no I/O, and the caller supplies
-//! the time.
+//! Writes one setpoint from the replicated state to its device, and verifies it. This state machine
+//! does no I/O, and the caller supplies the time.
 //!
 //! ```text
 //!              inherited                    within tolerance
@@ -13,35 +13,42 @@
 //!                              └─► expired (deadline passed, nothing sent), unknown (sent, and cannot be read back)
 //! ```
 //!
-//! A command is *inherited* if it was committed before this node began to own the segment. An earlier owner may have written it and died
-//! before reporting that. So the device is read first, and the value is not written twice. For the same reason, an inherited command never
-//! ends as expired, which would claim that nothing was written. A value that an earlier owner wrote may have been replaced by a safe value,
-//! or changed at the device, before this owner reads it.
+//! A command is *inherited* if it was committed before this node began to own the segment. An
+//! earlier owner may have written it and died before reporting that. So the device is read first,
+//! and the value is not written twice. For the same reason, an inherited command never ends as
+//! expired, which would claim that nothing was written. A value that an earlier owner wrote may
+//! have been replaced by a safe value, or changed at the device, before this owner reads it.
 //!
-//! **Writes are bounded.** While the outcome is undecided, the device is only read. A setpoint is an absolute value, so it may be sent
-//! again if the response was lost. That happens only after its verification timeout. A setpoint is sent at most [`WRITES_MAX`] times in
-//! total, because devices often store setpoints in memory that endures 100,000 writes. A write that the device has confirmed is never
-//! repeated. If the readback differs, the device has clamped the value to its own limits, and would do so again. Actions, which must not be
-//! repeated, have their own rules ([`crate::action`]), and so do ramps ([`crate::ramp_job`]).
+//! **Writes are bounded.** While the outcome is undecided, the device is only read. A setpoint is
+//! an absolute value, so it may be sent again if the response was lost. That happens only after its
+//! verification timeout. A setpoint is sent at most [`WRITES_MAX`] times in total, because devices
+//! often store setpoints in memory that endures 100,000 writes. A write that the device has
+//! confirmed is never repeated. If the readback differs, the device has clamped the value to its
+//! own limits, and would do so again. Actions, which must not be repeated, have their own rules
+//! ([`crate::action`]), and so do ramps ([`crate::ramp_job`]).
 
 use crate::arrival::{Arrival, Motion, START_DELAY_MAX};
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::{TagSpec, Verify};
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Quality, Sample, Timestamp, UncertainReason, Value};
+use labkeeper_model::{
+    CommandId, CommandState, Epoch, ErrorCode, Quality, Sample, Timestamp, UncertainReason, Value,
+};
 use std::time::Duration;
 
-/// The delay before a write or a first read is retried, which gives ten attempts per second. The bus has its own back-off.
+/// The delay before a write or a first read is retried, which gives ten attempts per second. The
+/// bus has its own back-off.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// The delay before a write to a busy device is retried. It equals the default poll interval.
 pub const BUSY_RETRY_DELAY: Duration = Duration::from_millis(500);
-/// How many times a value is sent to a device that does not confirm it. One lost frame is normal, and two in a row can happen. Three mean
-/// that the device does not respond to writes.
+/// How many times a value is sent to a device that does not confirm it. One lost frame is normal,
+/// and two in a row can happen. Three mean that the device does not respond to writes.
 pub const WRITES_MAX: u32 = 3;
-/// The bounds of the interval between verification reads, which is a twentieth of the verification timeout.
+/// The bounds of the interval between verification reads, which is a twentieth of the verification
+/// timeout.
 const VERIFY_EVERY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(250));
-/// The first pause between the verification reads of a confirmed write. A PLC shows a written value after one scan, which takes about this
-/// long. The shorter pauses cost at most six more reads.
+/// The first pause between the verification reads of a confirmed write. A PLC shows a written value
+/// after one scan, which takes about this long. The shorter pauses cost at most six more reads.
 const VERIFY_PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// The next step for the caller, which performs the I/O.
@@ -64,9 +71,11 @@ pub enum Event {
     Written(Timestamp),
     /// Nothing was sent. The write may be retried.
     NotSent(String),
-    /// The device responded that it is busy, and did nothing. The write may be retried after a delay.
+    /// The device responded that it is busy, and did nothing. The write may be retried after a
+    /// delay.
     Busy(String),
-    /// The device, its configuration or an interlock refuses the value. Nothing happened, and a retry would not help.
+    /// The device, its configuration or an interlock refuses the value. Nothing happened, and a
+    /// retry would not help.
     Refused(ErrorCode, String),
     /// The frame may have reached the device, but no response arrived.
     MayHaveReached(String),
@@ -95,7 +104,8 @@ pub struct SetpointJob {
     arrival: Arrival,
     deadline: Timestamp,
     phase: Phase,
-    /// Whether the device may have received the value, from this owner or from an earlier one that could not report it.
+    /// Whether the device may have received the value, from this owner or from an earlier one that
+    /// could not report it.
     may_be_written: bool,
     /// Whether the command has been reported as dispatched. The report may not be committed yet.
     is_dispatched: bool,
@@ -109,24 +119,33 @@ pub struct SetpointJob {
 
 /// A job whose timers use the site time.
 pub trait Timed {
-    /// Sets the deadline to that of the replicated command. Only a correction of the site time moves it, so the job's other timers move by
-    /// the same amount.
+    /// Sets the deadline to that of the replicated command. Only a correction of the site time
+    /// moves it, so the job's other timers move by the same amount.
     fn move_deadline(&mut self, deadline: Timestamp);
 }
 
 impl Timed for SetpointJob {
     fn move_deadline(&mut self, deadline: Timestamp) {
         if let Phase::Verifying { until } = &mut self.phase {
-            until.0 = until.0.saturating_add(deadline.0.saturating_sub(self.deadline.0));
+            until.0 = until
+                .0
+                .saturating_add(deadline.0.saturating_sub(self.deadline.0));
         }
         self.deadline = deadline;
     }
 }
 
 impl SetpointJob {
-    /// Creates the job for a command in the replicated state. `is_inherited` means that the command is older than this node's ownership.
+    /// Creates the job for a command in the replicated state. `is_inherited` means that the command
+    /// is older than this node's ownership.
     #[must_use]
-    pub fn new(record: &TagCommand, wanted: Value, verification: Option<Verify>, epoch: Epoch, is_inherited: bool) -> Self {
+    pub fn new(
+        record: &TagCommand,
+        wanted: Value,
+        verification: Option<Verify>,
+        epoch: Epoch,
+        is_inherited: bool,
+    ) -> Self {
         let state = record.state();
         let is_dispatched = matches!(state, CommandState::Dispatched | CommandState::Written);
         let may_be_written = is_inherited || is_dispatched;
@@ -135,12 +154,18 @@ impl SetpointJob {
             id: record.id,
             epoch,
             wanted,
-            is_own_readback: verification.as_ref().is_some_and(|verify| verify.readback.as_str() == record.tag.tag()),
+            is_own_readback: verification
+                .as_ref()
+                .is_some_and(|verify| verify.readback.as_str() == record.tag.tag()),
             verification,
             is_readback_final: false,
             arrival: Arrival::default(),
             deadline: record.deadline,
-            phase: if reads_first { Phase::Comparing } else { Phase::Writing },
+            phase: if reads_first {
+                Phase::Comparing
+            } else {
+                Phase::Writing
+            },
             may_be_written,
             is_dispatched,
             was_written: state == CommandState::Written,
@@ -150,25 +175,44 @@ impl SetpointJob {
         }
     }
 
-    /// Makes a confirmed write fail at the first good readback with another value, instead of at the end of the verification timeout.
+    /// Makes a confirmed write fail at the first good readback with another value, instead of at
+    /// the end of the verification timeout.
     pub const fn expect_final_readback(&mut self) {
         self.is_readback_final = true;
     }
 
-    /// Continues the verification of a written command with the time that is left, instead of starting it again.
+    /// Continues the verification of a written command with the time that is left, instead of
+    /// starting it again.
     pub fn continue_verification(&mut self, record: &TagCommand) {
         if let Some((CommandState::Written, at)) = record.steps.last() {
-            self.phase = Phase::Verifying { until: at.saturating_add(self.verify_timeout()) };
+            self.phase = Phase::Verifying {
+                until: at.saturating_add(self.verify_timeout()),
+            };
         }
     }
 
-    /// Creates a job that only verifies a value, which the device accepted at time `at`. Used at the end of a ramp.
+    /// Creates a job that only verifies a value, which the device accepted at time `at`. Used at
+    /// the end of a ramp.
     #[must_use]
-    pub fn verify_only(record: &TagCommand, wanted: Value, verification: Option<Verify>, epoch: Epoch, at: Timestamp) -> Self {
+    pub fn verify_only(
+        record: &TagCommand,
+        wanted: Value,
+        verification: Option<Verify>,
+        epoch: Epoch,
+        at: Timestamp,
+    ) -> Self {
         let timeout = verification.as_ref().map_or(Duration::ZERO, |v| v.timeout);
-        let phase = Phase::Verifying { until: at.saturating_add(timeout) };
+        let phase = Phase::Verifying {
+            until: at.saturating_add(timeout),
+        };
         let job = Self::new(record, wanted, verification, epoch, false);
-        Self { phase, may_be_written: true, is_dispatched: true, was_written: true, ..job }
+        Self {
+            phase,
+            may_be_written: true,
+            is_dispatched: true,
+            was_written: true,
+            ..job
+        }
     }
 
     /// Returns the value to write.
@@ -203,14 +247,19 @@ impl SetpointJob {
                 self.write_or_give_up(now, BUSY_RETRY_DELAY)
             }
             Event::Refused(code, error) => self.end(CommandState::Failed, now, Some((code, error))),
-            Event::MayHaveReached(error) | Event::Faulted(error) => self.handle_lost_response(error, now),
+            Event::MayHaveReached(error) | Event::Faulted(error) => {
+                self.handle_lost_response(error, now)
+            }
         }
     }
 
-    /// Handles the device's statement about the move. Call it before the [`Event::Read`] to which the statement belongs.
+    /// Handles the device's statement about the move. Call it before the [`Event::Read`] to which
+    /// the statement belongs.
     pub fn handle_motion(&mut self, motion: Motion, now: Timestamp) {
         let elapsed = match self.phase {
-            Phase::Verifying { until } => self.verify_timeout().saturating_sub(until.saturating_since(now)),
+            Phase::Verifying { until } => self
+                .verify_timeout()
+                .saturating_sub(until.saturating_since(now)),
             // After an edit or a handover, the earlier write may be only milliseconds old.
             _ => Duration::ZERO,
         };
@@ -226,16 +275,34 @@ impl SetpointJob {
     fn handle_reading(&mut self, reading: Result<Sample, String>, now: Timestamp) -> Next {
         let tolerance = self.verification.as_ref().map_or(0.0, |v| v.tolerance);
         let actual = match reading {
-            Ok(sample) if current_value(&sample).is_some_and(|value| value.within(&self.wanted, tolerance)) => {
+            Ok(sample)
+                if current_value(&sample)
+                    .is_some_and(|value| value.within(&self.wanted, tolerance)) =>
+            {
                 if self.objection().is_none() {
                     return self.end(CommandState::Verified, sample.time, None);
                 }
-                sample.value.map(|value| value.to_string()).unwrap_or_default()
+                sample
+                    .value
+                    .map(|value| value.to_string())
+                    .unwrap_or_default()
             }
-            Ok(sample) if self.is_readback_final && self.was_written && current_value(&sample).is_some() => {
-                return self.verify_failed(&sample.value.map(|value| value.to_string()).unwrap_or_default(), now);
+            Ok(sample)
+                if self.is_readback_final
+                    && self.was_written
+                    && current_value(&sample).is_some() =>
+            {
+                return self.verify_failed(
+                    &sample
+                        .value
+                        .map(|value| value.to_string())
+                        .unwrap_or_default(),
+                    now,
+                );
             }
-            Ok(sample) => current_value(&sample).map_or_else(|| sample.quality.to_string(), Value::to_string),
+            Ok(sample) => {
+                current_value(&sample).map_or_else(|| sample.quality.to_string(), Value::to_string)
+            }
             Err(error) => {
                 self.last_error.clone_from(&error);
                 // Nothing is written to a device that cannot be read.
@@ -246,18 +313,23 @@ impl SetpointJob {
             }
         };
         match self.phase {
-            Phase::Verifying { until } if is_still_waiting(until, now, self.verify_timeout()) && !self.arrival.has_ended() => {
+            Phase::Verifying { until }
+                if is_still_waiting(until, now, self.verify_timeout())
+                    && !self.arrival.has_ended() =>
+            {
                 Next::Read(self.verify_pause(until, now))
             }
-            Phase::Verifying { .. } if self.was_written || self.sent >= WRITES_MAX => self.verify_failed(&actual, now),
+            Phase::Verifying { .. } if self.was_written || self.sent >= WRITES_MAX => {
+                self.verify_failed(&actual, now)
+            }
             Phase::Verifying { .. } => {
                 self.last_error = format!("it reads {actual}");
                 self.write_or_give_up(now, Duration::ZERO)
             }
             // An earlier owner has sent the value, and it may still take effect.
             _ if self.is_dispatched => self.verify_from(now),
-            // The device has another value. Either it never received the wanted value or it did not keep it. The two cases cannot be
-            // distinguished.
+            // The device has another value. Either it never received the wanted value or it did not
+            // keep it. The two cases cannot be distinguished.
             _ => self.write_or_give_up(now, Duration::ZERO),
         }
     }
@@ -266,7 +338,11 @@ impl SetpointJob {
         self.mark_sent(at);
         self.report(CommandState::Written, at, None);
         self.was_written = true;
-        if self.verification.is_some() { self.verify_from(at) } else { Next::End }
+        if self.verification.is_some() {
+            self.verify_from(at)
+        } else {
+            Next::End
+        }
     }
 
     fn handle_lost_response(&mut self, error: String, now: Timestamp) -> Next {
@@ -275,7 +351,11 @@ impl SetpointJob {
         if self.verification.is_some() {
             return self.verify_from(now);
         }
-        if self.sent >= WRITES_MAX { self.give_up(now) } else { self.write_or_give_up(now, TagSpec::VERIFY_TIMEOUT_DEFAULT) }
+        if self.sent >= WRITES_MAX {
+            self.give_up(now)
+        } else {
+            self.write_or_give_up(now, TagSpec::VERIFY_TIMEOUT_DEFAULT)
+        }
     }
 
     fn mark_sent(&mut self, at: Timestamp) {
@@ -289,32 +369,53 @@ impl SetpointJob {
 
     fn objection(&self) -> Option<&str> {
         let may_start_late = self.is_own_readback && !self.is_readback_final;
-        self.arrival.objection(if may_start_late { START_DELAY_MAX.min(self.verify_timeout()) } else { Duration::ZERO })
+        self.arrival.objection(if may_start_late {
+            START_DELAY_MAX.min(self.verify_timeout())
+        } else {
+            Duration::ZERO
+        })
     }
 
     fn verify_from(&mut self, at: Timestamp) -> Next {
         self.arrival = Arrival::default();
-        self.phase = Phase::Verifying { until: at.saturating_add(self.verify_timeout()) };
+        self.phase = Phase::Verifying {
+            until: at.saturating_add(self.verify_timeout()),
+        };
         Next::Read(Duration::ZERO)
     }
 
     fn verify_timeout(&self) -> Duration {
-        self.verification.as_ref().map_or(Duration::ZERO, |v| v.timeout)
+        self.verification
+            .as_ref()
+            .map_or(Duration::ZERO, |v| v.timeout)
     }
 
-    /// Returns the pause before the next verification read. After a confirmed write, it equals the time since that write, so it doubles
-    /// until it reaches the regular interval.
+    /// Returns the pause before the next verification read. After a confirmed write, it equals the
+    /// time since that write, so it doubles until it reaches the regular interval.
     fn verify_pause(&self, until: Timestamp, now: Timestamp) -> Duration {
         let interval = (self.verify_timeout() / 20).clamp(VERIFY_EVERY.0, VERIFY_EVERY.1);
-        let elapsed = self.verify_timeout().saturating_sub(until.saturating_since(now));
-        if self.was_written { elapsed.clamp(VERIFY_PAUSE_MIN, interval) } else { interval }
+        let elapsed = self
+            .verify_timeout()
+            .saturating_sub(until.saturating_since(now));
+        if self.was_written {
+            elapsed.clamp(VERIFY_PAUSE_MIN, interval)
+        } else {
+            interval
+        }
     }
 
     fn verify_failed(&mut self, actual: &str, now: Timestamp) -> Next {
         // Clients take the reading from the end of the message.
-        let cause = self.objection().map(|objection| format!("{objection}: ")).unwrap_or_default();
+        let cause = self
+            .objection()
+            .map(|objection| format!("{objection}: "))
+            .unwrap_or_default();
         let message = format!("{cause}wanted {}, got {actual}", self.wanted);
-        self.end(CommandState::VerifyFailed, now, Some((ErrorCode::VerifyFailed, message)))
+        self.end(
+            CommandState::VerifyFailed,
+            now,
+            Some((ErrorCode::VerifyFailed, message)),
+        )
     }
 
     fn write_or_give_up(&mut self, now: Timestamp, pause: Duration) -> Next {
@@ -326,21 +427,45 @@ impl SetpointJob {
     }
 
     fn read_again_or_give_up(&mut self, now: Timestamp) -> Next {
-        if now >= self.deadline { self.give_up(now) } else { Next::Read(RETRY_AFTER) }
+        if now >= self.deadline {
+            self.give_up(now)
+        } else {
+            Next::Read(RETRY_AFTER)
+        }
     }
 
     /// Ends the job when the deadline has passed or the write attempts are used up.
     fn give_up(&mut self, now: Timestamp) -> Next {
-        let cause = if self.last_error.is_empty() { String::new() } else { format!(": {}", self.last_error) };
+        let cause = if self.last_error.is_empty() {
+            String::new()
+        } else {
+            format!(": {}", self.last_error)
+        };
         if self.may_be_written {
-            let message = format!("the device may have accepted {}, but the write is unconfirmed{cause}", self.wanted);
-            return self.end(CommandState::Unknown, now, Some((ErrorCode::OutcomeUnknown, message)));
+            let message = format!(
+                "the device may have accepted {}, but the write is unconfirmed{cause}",
+                self.wanted
+            );
+            return self.end(
+                CommandState::Unknown,
+                now,
+                Some((ErrorCode::OutcomeUnknown, message)),
+            );
         }
         let message = format!("the deadline passed before the device could be reached{cause}");
-        self.end(CommandState::Expired, now, Some((ErrorCode::Expired, message)))
+        self.end(
+            CommandState::Expired,
+            now,
+            Some((ErrorCode::Expired, message)),
+        )
     }
 
-    fn end(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) -> Next {
+    fn end(
+        &mut self,
+        state: CommandState,
+        time: Timestamp,
+        error: Option<(ErrorCode, String)>,
+    ) -> Next {
         self.report(state, time, error);
         Next::End
     }
@@ -359,14 +484,20 @@ impl SetpointJob {
     }
 }
 
-/// Returns the device's current value. Returns `None` for a bad or stale sample, whose value is old and proves nothing about a write.
+/// Returns the device's current value. Returns `None` for a bad or stale sample, whose value is old
+/// and proves nothing about a write.
 #[must_use]
 pub fn current_value(sample: &Sample) -> Option<&Value> {
-    sample.value.as_ref().filter(|_| matches!(sample.quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)))
+    sample.value.as_ref().filter(|_| {
+        matches!(
+            sample.quality,
+            Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
+        )
+    })
 }
 
-/// Returns whether a wait that ends at `until` is still running. `at_most` is the wait's full duration, so that setting the clock back does
-/// not extend the wait.
+/// Returns whether a wait that ends at `until` is still running. `at_most` is the wait's full
+/// duration, so that setting the clock back does not extend the wait.
 pub(crate) fn is_still_waiting(until: Timestamp, now: Timestamp, at_most: Duration) -> bool {
     now < until && until.saturating_since(now) <= at_most
 }

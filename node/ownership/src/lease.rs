@@ -1,5 +1,6 @@
-//! The lease that permits a node to control devices. The node opens a session through the Raft log, and renews it. The lease is valid for a
-//! fixed time after each renewal, measured on this node's boot clock.
+//! The lease that permits a node to control devices. The node opens a session through the Raft log,
+//! and renews it. The lease is valid for a fixed time after each renewal, measured on this node's
+//! boot clock.
 //!
 //! ```text
 //!            Open                  opened
@@ -17,29 +18,35 @@
 //!
 //! The lease holder follows these rules, so that two nodes never control a device at the same time:
 //!
-//! - **The lease counts from sending.** The leader counts its longer wait from applying the renewal, which is later than the sending. If
-//!   the lease counted from the response, a slow response would extend it by its delay.
-//! - **No write starts after `write_until`.** A write takes effect at most `T_io` after it was sent, so all writes have finished by
-//!   `valid_until`. If the process stalls between the check and the sending, the write is late by the length of the stall. The leader waits
-//!   an additional `guard` for this case.
-//! - **Opening a new session is not a shortcut.** An opening ends the node's earlier session at once, and grants its segments again in the
-//!   same entry. So it is sent only when no write of the earlier session can be in flight. That is `guard` after the lease ran out or the
-//!   session was reported as ended. It is also `T_io` after the process has started, because the previous process may have died in the
-//!   middle of a write.
-//! - **Slow devices lengthen both margins.** No write to a slow device starts within its `effect` of the end of the lease. If the site's
-//!   longest `effect` exceeds `T_io`, an opening also waits for the difference.
-//! - **A late opening is void.** A proposal that got no response may be committed much later, and would end the session that is held by
-//!   then. So an opening names the newest session that its sender knew (`after`), and the state machine refuses it if there is a newer one.
-//! - **Renewal numbers are never reused.** A response to another session's renewal, or to a renewal that a newer response has superseded,
-//!   matches no pending number and changes nothing.
+//! - **The lease counts from sending.** The leader counts its longer wait from applying the
+//!   renewal, which is later than the sending. If the lease counted from the response, a slow
+//!   response would extend it by its delay.
+//! - **No write starts after `write_until`.** A write takes effect at most `T_io` after it was
+//!   sent, so all writes have finished by `valid_until`. If the process stalls between the check
+//!   and the sending, the write is late by the length of the stall. The leader waits an additional
+//!   `guard` for this case.
+//! - **Opening a new session is not a shortcut.** An opening ends the node's earlier session at
+//!   once, and grants its segments again in the same entry. So it is sent only when no write of the
+//!   earlier session can be in flight. That is `guard` after the lease ran out or the session was
+//!   reported as ended. It is also `T_io` after the process has started, because the previous
+//!   process may have died in the middle of a write.
+//! - **Slow devices lengthen both margins.** No write to a slow device starts within its `effect`
+//!   of the end of the lease. If the site's longest `effect` exceeds `T_io`, an opening also waits
+//!   for the difference.
+//! - **A late opening is void.** A proposal that got no response may be committed much later, and
+//!   would end the session that is held by then. So an opening names the newest session that its
+//!   sender knew (`after`), and the state machine refuses it if there is a newer one.
+//! - **Renewal numbers are never reused.** A response to another session's renewal, or to a renewal
+//!   that a newer response has superseded, matches no pending number and changes nothing.
 //!
-//! **A node that does not keep up with the log holds no session.** Its proposals may still reach the leader, but it would never learn of
-//! its grants and commands. So it renews or opens a session only if it has stored and applied the entries that committed its earlier
-//! proposals. Otherwise the session expires, and its segments move to other nodes. The other nodes also take a renewal as evidence that
-//! those entries are on this node's disk.
+//! **A node that does not keep up with the log holds no session.** Its proposals may still reach
+//! the leader, but it would never learn of its grants and commands. So it renews or opens a session
+//! only if it has stored and applied the entries that committed its earlier proposals. Otherwise
+//! the session expires, and its segments move to other nodes. The other nodes also take a renewal
+//! as evidence that those entries are on this node's disk.
 //!
-//! This module knows nothing of segments or devices. Code that writes to a device must call [`Lease::may_write`] immediately before each
-//! write.
+//! This module knows nothing of segments or devices. Code that writes to a device must call
+//! [`Lease::may_write`] immediately before each write.
 
 use crate::Moment;
 use crate::effect::EffectTimes;
@@ -85,7 +92,8 @@ pub struct Lease {
     state: State,
 }
 
-/// How far this node has followed the log, compared with the entries of its own openings and renewals.
+/// How far this node has followed the log, compared with the entries of its own openings and
+/// renewals.
 #[derive(Clone, Copy, Debug, Default)]
 struct LogPosition {
     /// The log entries of the latest acknowledged opening or renewal, and of the one before it.
@@ -100,8 +108,9 @@ impl LogPosition {
         self.stored.min(self.applied) >= self.acknowledged
     }
 
-    /// Returns whether the node is up to date enough to renew. Applying the log may lag by one renewal, because if the leader dies right
-    /// after its response, the follower learns of that commit only from the next leader.
+    /// Returns whether the node is up to date enough to renew. Applying the log may lag by one
+    /// renewal, because if the leader dies right after its response, the follower learns of that
+    /// commit only from the next leader.
     fn may_renew(self) -> bool {
         self.stored >= self.acknowledged && self.applied >= self.acknowledged_before
     }
@@ -129,19 +138,23 @@ struct HeldSession {
     session: SessionId,
     valid_until: Moment,
     renew_at: Moment,
-    /// The send times of the unacknowledged renewals, by sequence number. A renewal is sent every `renew`. It is forgotten after `lease`,
-    /// because a later response could not extend the lease. So there are at most lease / renew + 1 entries, which is 6 by default.
+    /// The send times of the unacknowledged renewals, by sequence number. A renewal is sent every
+    /// `renew`. It is forgotten after `lease`, because a later response could not extend the lease.
+    /// So there are at most lease / renew + 1 entries, which is 6 by default.
     sent: BTreeMap<u64, Moment>,
-    /// Whether [`LeaseAction::GoSafe`] has been returned for the approaching end of the lease. A renewal that moves the end far enough
-    /// resets this.
+    /// Whether [`LeaseAction::GoSafe`] has been returned for the approaching end of the lease. A
+    /// renewal that moves the end far enough resets this.
     has_gone_safe: bool,
 }
 
 impl Lease {
-    /// Creates the lease of a process that started at `now`. It opens its first session `t_io` later.
+    /// Creates the lease of a process that started at `now`. It opens its first session `t_io`
+    /// later.
     #[must_use]
     pub fn new(node: NodeId, terms: LeaseTerms, t_io: Duration, now: Moment) -> Self {
-        let state = State::Closed { open_at: now.saturating_add(t_io) };
+        let state = State::Closed {
+            open_at: now.saturating_add(t_io),
+        };
         Self {
             node,
             terms,
@@ -175,10 +188,12 @@ impl Lease {
     /// Returns the time from which no write may start: `T_io` before [`Lease::valid_until`].
     #[must_use]
     pub fn write_until(&self) -> Option<Moment> {
-        self.valid_until().map(|until| until.saturating_sub(self.t_io))
+        self.valid_until()
+            .map(|until| until.saturating_sub(self.t_io))
     }
 
-    /// Returns whether a write may start at `now`. Call it immediately before sending, with nothing awaited in between.
+    /// Returns whether a write may start at `now`. Call it immediately before sending, with nothing
+    /// awaited in between.
     #[must_use]
     pub fn may_write(&self, now: Moment) -> bool {
         self.write_until().is_some_and(|until| now < until)
@@ -189,13 +204,23 @@ impl Lease {
     pub fn poll_timeout(&self) -> Option<(Moment, &'static str)> {
         match &self.state {
             State::Closed { .. } | State::Opening { .. } if !self.log.may_open() => None,
-            State::Closed { open_at } => Some((open_at.saturating_add(self.extra_open_delay()), "open a session")),
-            State::Opening { sent } => Some((sent.saturating_add(self.terms.lease), "the request to open a session has timed out")),
+            State::Closed { open_at } => Some((
+                open_at.saturating_add(self.extra_open_delay()),
+                "open a session",
+            )),
+            State::Opening { sent } => Some((
+                sent.saturating_add(self.terms.lease),
+                "the request to open a session has timed out",
+            )),
             State::PendingFence { reason } => Some((Moment::default(), reason)),
             State::ShutDown => None,
             State::Held(held) => {
-                let safe = (!held.has_gone_safe).then(|| (self.safe_at(held), "the lease is about to run out"));
-                let others = [(held.renew_at, "renew the lease"), (held.valid_until, "the lease runs out")];
+                let safe = (!held.has_gone_safe)
+                    .then(|| (self.safe_at(held), "the lease is about to run out"));
+                let others = [
+                    (held.renew_at, "renew the lease"),
+                    (held.valid_until, "the lease runs out"),
+                ];
                 others.into_iter().chain(safe).min()
             }
         }
@@ -207,11 +232,17 @@ impl Lease {
         let extra_delay = self.extra_open_delay();
         match &mut self.state {
             State::Closed { .. } | State::Opening { .. } if !self.log.may_open() => None,
-            State::Opening { sent } if now >= sent.saturating_add(self.terms.lease) => Some(self.open(now)),
-            State::Closed { open_at } if now >= open_at.saturating_add(extra_delay) => Some(self.open(now)),
+            State::Opening { sent } if now >= sent.saturating_add(self.terms.lease) => {
+                Some(self.open(now))
+            }
+            State::Closed { open_at } if now >= open_at.saturating_add(extra_delay) => {
+                Some(self.open(now))
+            }
             State::PendingFence { reason } => {
                 let reason = *reason;
-                self.state = State::Closed { open_at: now.saturating_add(self.terms.guard) };
+                self.state = State::Closed {
+                    open_at: now.saturating_add(self.terms.guard),
+                };
                 Some(LeaseAction::Fence { reason })
             }
             State::Held(_) => self.handle_held(now),
@@ -219,15 +250,31 @@ impl Lease {
         }
     }
 
-    /// Advances the next renewal to the preceding point of a time grid that all nodes derive from their wall clocks. The leader can then
-    /// batch their renewals into one entry, so an idle site writes a third as many entries. Call it after each renewal. If a wall clock is
-    /// wrong or is stepped, only this batching is lost, because no renewal is ever delayed.
+    /// Advances the next renewal to the preceding point of a time grid that all nodes derive from
+    /// their wall clocks. The leader can then batch their renewals into one entry, so an idle site
+    /// writes a third as many entries. Call it after each renewal. If a wall clock is wrong or is
+    /// stepped, only this batching is lost, because no renewal is ever delayed.
     pub fn align_next_renewal(&mut self, now: Moment, wall: Timestamp) {
-        let State::Held(held) = &mut self.state else { return };
-        let period = i64::try_from(self.terms.renew.saturating_sub(LeaseTerms::RENEWAL_WAIT).as_nanos()).unwrap_or(i64::MAX);
-        let left = i64::try_from(held.renew_at.saturating_since(now).as_nanos()).unwrap_or(i64::MAX);
-        let past_grid = wall.0.saturating_add(left).checked_rem_euclid(period).unwrap_or(0);
-        held.renew_at = held.renew_at.saturating_sub(Duration::from_nanos(past_grid.unsigned_abs()));
+        let State::Held(held) = &mut self.state else {
+            return;
+        };
+        let period = i64::try_from(
+            self.terms
+                .renew
+                .saturating_sub(LeaseTerms::RENEWAL_WAIT)
+                .as_nanos(),
+        )
+        .unwrap_or(i64::MAX);
+        let left =
+            i64::try_from(held.renew_at.saturating_since(now).as_nanos()).unwrap_or(i64::MAX);
+        let past_grid = wall
+            .0
+            .saturating_add(left)
+            .checked_rem_euclid(period)
+            .unwrap_or(0);
+        held.renew_at = held
+            .renew_at
+            .saturating_sub(Duration::from_nanos(past_grid.unsigned_abs()));
     }
 
     /// Returns the command to propose for an action, or `None` if the action needs none.
@@ -236,12 +283,15 @@ impl Lease {
         let Self { node, terms, .. } = *self;
         match action {
             LeaseAction::Open { after } => Some(LogCommand::OpenSession { node, after, terms }),
-            LeaseAction::Renew { session, seq } => Some(LogCommand::RenewSession { node, session, seq }),
+            LeaseAction::Renew { session, seq } => {
+                Some(LogCommand::RenewSession { node, session, seq })
+            }
             LeaseAction::GoSafe | LeaseAction::Fence { .. } => None,
         }
     }
 
-    /// Handles the successful response to the opening that was proposed at `sent`. It counts as a renewal that was sent at that time.
+    /// Handles the successful response to the opening that was proposed at `sent`. It counts as a
+    /// renewal that was sent at that time.
     pub fn handle_opened(&mut self, session: SessionId, sent: Moment, now: Moment) {
         if !self.is_opening(sent) {
             return;
@@ -250,19 +300,28 @@ impl Lease {
         let valid_until = sent.saturating_add(self.terms.lease);
         self.state = if now < valid_until {
             let renew_at = sent.saturating_add(self.terms.renew);
-            State::Held(HeldSession { session, valid_until, renew_at, sent: BTreeMap::new(), has_gone_safe: false })
+            State::Held(HeldSession {
+                session,
+                valid_until,
+                renew_at,
+                sent: BTreeMap::new(),
+                has_gone_safe: false,
+            })
         } else {
             // Nothing was written under this session, so nothing can be in flight.
             State::Closed { open_at: now }
         };
     }
 
-    /// Handles the refusal of the opening that was proposed at `sent`, or the loss of its response. The next opening follows after `renew`,
-    /// because an opening costs a log entry just as a renewal does. A lost response to a renewal needs no call, because the next renewal is
-    /// sent in any case.
+    /// Handles the refusal of the opening that was proposed at `sent`, or the loss of its response.
+    /// The next opening follows after `renew`, because an opening costs a log entry just as a
+    /// renewal does. A lost response to a renewal needs no call, because the next renewal is sent
+    /// in any case.
     pub fn handle_open_failed(&mut self, sent: Moment, now: Moment) {
         if self.is_opening(sent) {
-            self.state = State::Closed { open_at: now.saturating_add(self.terms.renew) };
+            self.state = State::Closed {
+                open_at: now.saturating_add(self.terms.renew),
+            };
         }
     }
 
@@ -270,8 +329,12 @@ impl Lease {
     pub fn handle_renewed(&mut self, seq: u64, now: Moment) {
         let lease = self.terms.lease;
         let safe_margin = self.safe_margin();
-        let State::Held(held) = &mut self.state else { return };
-        let Some(sent) = held.sent.remove(&seq) else { return };
+        let State::Held(held) = &mut self.state else {
+            return;
+        };
+        let Some(sent) = held.sent.remove(&seq) else {
+            return;
+        };
         held.sent.retain(|_, older| *older > sent);
         held.valid_until = held.valid_until.max(sent.saturating_add(lease));
         held.has_gone_safe &= now >= held.valid_until.saturating_sub(safe_margin);
@@ -280,15 +343,23 @@ impl Lease {
     /// Handles the rejection of renewal `seq` because its session has ended.
     pub fn handle_renewal_rejected(&mut self, seq: u64, _now: Moment) {
         if self.held().is_some_and(|held| held.sent.contains_key(&seq)) {
-            self.state = State::PendingFence { reason: "a renewal was refused: the session is over" };
+            self.state = State::PendingFence {
+                reason: "a renewal was refused: the session is over",
+            };
         }
     }
 
-    /// Handles this node's newest session in the local replica. The replica may lag, so it can end the held session but never confirm it.
+    /// Handles this node's newest session in the local replica. The replica may lag, so it can end
+    /// the held session but never confirm it.
     pub fn handle_replica_session(&mut self, newest: SessionId, is_alive: bool, _now: Moment) {
         self.newest_known = self.newest_known.max(newest);
-        if self.held().is_some_and(|held| newest > held.session || (newest == held.session && !is_alive)) {
-            self.state = State::PendingFence { reason: "the replicated state has ended the session" };
+        if self
+            .held()
+            .is_some_and(|held| newest > held.session || (newest == held.session && !is_alive))
+        {
+            self.state = State::PendingFence {
+                reason: "the replicated state has ended the session",
+            };
         }
     }
 
@@ -299,9 +370,14 @@ impl Lease {
         }
     }
 
-    /// Records how far this node has stored and applied the log. Call it regularly: an opening that waits for the log has no timeout.
+    /// Records how far this node has stored and applied the log. Call it regularly: an opening that
+    /// waits for the log has no timeout.
     pub fn handle_progress(&mut self, stored: LogIndex, applied: LogIndex) {
-        self.log = LogPosition { stored, applied, ..self.log };
+        self.log = LogPosition {
+            stored,
+            applied,
+            ..self.log
+        };
     }
 
     /// Sets the effect times from the site configuration.
@@ -309,8 +385,8 @@ impl Lease {
         self.effects = effects;
     }
 
-    /// Closes the lease permanently for a graceful shutdown. Call it after every connection to a device has been closed. Returns the
-    /// session to end, if one is held.
+    /// Closes the lease permanently for a graceful shutdown. Call it after every connection to a
+    /// device has been closed. Returns the session to end, if one is held.
     #[must_use]
     pub fn close(&mut self) -> Option<SessionId> {
         let session = self.session();
@@ -319,20 +395,26 @@ impl Lease {
     }
 
     fn held(&self) -> Option<&HeldSession> {
-        if let State::Held(held) = &self.state { Some(held) } else { None }
+        if let State::Held(held) = &self.state {
+            Some(held)
+        } else {
+            None
+        }
     }
 
     fn is_opening(&self, proposed_at: Moment) -> bool {
         matches!(self.state, State::Opening { sent } if sent == proposed_at)
     }
 
-    /// Returns when to write the safe values. From then on, there is time for one more write and its response, but not for two.
+    /// Returns when to write the safe values. From then on, there is time for one more write and
+    /// its response, but not for two.
     fn safe_at(&self, held: &HeldSession) -> Moment {
         held.valid_until.saturating_sub(self.safe_margin())
     }
 
     fn safe_margin(&self) -> Duration {
-        self.t_io.saturating_add(self.t_io.max(self.effects.going_safe))
+        self.t_io
+            .saturating_add(self.t_io.max(self.effects.going_safe))
     }
 
     fn extra_open_delay(&self) -> Duration {
@@ -341,7 +423,9 @@ impl Lease {
 
     fn open(&mut self, now: Moment) -> LeaseAction {
         self.state = State::Opening { sent: now };
-        LeaseAction::Open { after: self.newest_known }
+        LeaseAction::Open {
+            after: self.newest_known,
+        }
     }
 
     fn handle_held(&mut self, now: Moment) -> Option<LeaseAction> {
@@ -349,10 +433,16 @@ impl Lease {
         let safe_at = self.safe_at(held);
         let valid_until = held.valid_until;
         if now >= valid_until {
-            self.state = State::Closed { open_at: valid_until.saturating_add(self.terms.guard) };
-            return Some(LeaseAction::Fence { reason: "the lease ran out" });
+            self.state = State::Closed {
+                open_at: valid_until.saturating_add(self.terms.guard),
+            };
+            return Some(LeaseAction::Fence {
+                reason: "the lease ran out",
+            });
         }
-        let State::Held(held) = &mut self.state else { return None };
+        let State::Held(held) = &mut self.state else {
+            return None;
+        };
         if now >= safe_at && !held.has_gone_safe {
             held.has_gone_safe = true;
             return Some(LeaseAction::GoSafe);
@@ -366,9 +456,13 @@ impl Lease {
         }
         // This saturates after 2^64 renewals, which is unreachable at three per second.
         self.last_seq = self.last_seq.saturating_add(1);
-        held.sent.retain(|_, sent| now < sent.saturating_add(self.terms.lease));
+        held.sent
+            .retain(|_, sent| now < sent.saturating_add(self.terms.lease));
         held.sent.insert(self.last_seq, now);
-        Some(LeaseAction::Renew { session: held.session, seq: self.last_seq })
+        Some(LeaseAction::Renew {
+            session: held.session,
+            seq: self.last_seq,
+        })
     }
 }
 

@@ -1,6 +1,7 @@
-//! Makes a node's decisions about the segments that it owns: whether it may control devices, which sessions have expired, how a segment is
-//! taken over, and which values remain to be written. The state machines in this crate do no I/O. They take the time as input and return
-//! actions. The node's I/O tasks execute the actions, and so does the simulation.
+//! Makes a node's decisions about the segments that it owns: whether it may control devices, which
+//! sessions have expired, how a segment is taken over, and which values remain to be written. The
+//! state machines in this crate do no I/O. They take the time as input and return actions. The
+//! node's I/O tasks execute the actions, and so does the simulation.
 //!
 //! ```text
 //!               own boot clock              replicated state                 buses
@@ -19,10 +20,12 @@
 //!   safe_write is a forced output safe? <---------+---------- read, write ---> |
 //! ```
 //!
-//! Most state machines with timers have the same methods. `handle_*(.., now)` processes an event. `poll_timeout` returns the next deadline
-//! and its reason. `handle_timeout(now)` processes a deadline that has passed. Requested actions are returned as data.
+//! Most state machines with timers have the same methods. `handle_*(.., now)` processes an event.
+//! `poll_timeout` returns the next deadline and its reason. `handle_timeout(now)` processes a
+//! deadline that has passed. Requested actions are returned as data.
 //!
-//! This crate knows nothing of sockets, tasks, consensus or encodings, and never reads a clock (`clippy.toml` forbids it).
+//! This crate knows nothing of sockets, tasks, consensus or encodings, and never reads a clock
+//! (`clippy.toml` forbids it).
 
 pub mod action;
 pub mod arrival;

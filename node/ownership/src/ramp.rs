@@ -1,5 +1,5 @@
-//! Computes a ramp's value at a given time, and decides which steps are worth writing. The module does no I/O, and the caller supplies the
-//! time.
+//! Computes a ramp's value at a given time, and decides which steps are worth writing. The module
+//! does no I/O, and the caller supplies the time.
 //!
 //! ```text
 //!   value                       target
@@ -11,22 +11,27 @@
 //!       reading
 //! ```
 //!
-//! A ramp always starts from a reading. So a node that continues another owner's ramp reads the device's actual value, and does not rely on
-//! the recorded progress.
+//! A ramp always starts from a reading. So a node that continues another owner's ramp reads the
+//! device's actual value, and does not rely on the recorded progress.
 //!
-//! This module does not deal with devices, commands or writes. The caller notifies it when a step has been written.
+//! This module does not deal with devices, commands or writes. The caller notifies it when a step
+//! has been written.
 
 use crate::Moment;
 use labkeeper_model::site::{DeviceSpec, TagSpec};
 use labkeeper_model::{Timestamp, Value};
 use std::time::Duration;
 
-/// The bounds of the interval between two steps. Within these bounds, the interval equals the device's poll interval, because a step that
-/// is never read has no use. Ten steps per second are smoother than a thermostat can follow, and use a tenth of the hundred requests per
-/// second that a bus handles. At least one step per second keeps a device that is polled once a minute from moving in jumps.
-const STEP_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
-/// The maximum number of step intervals by which one update advances the ramp. It allows for the current step and one late step. A process
-/// that was frozen for a minute continues from where it was, and does not jump ahead by a minute.
+/// The bounds of the interval between two steps. Within these bounds, the interval equals the
+/// device's poll interval, because a step that is never read has no use. Ten steps per second are
+/// smoother than a thermostat can follow, and use a tenth of the hundred requests per second that a
+/// bus handles. At least one step per second keeps a device that is polled once a minute from
+/// moving in jumps.
+const STEP_INTERVAL_RANGE: (Duration, Duration) =
+    (Duration::from_millis(100), Duration::from_secs(1));
+/// The maximum number of step intervals by which one update advances the ramp. It allows for the
+/// current step and one late step. A process that was frozen for a minute continues from where it
+/// was, and does not jump ahead by a minute.
 const CATCH_UP_STEPS_MAX: u32 = 2;
 
 /// The ramp mode that users have requested, according to the replicated state.
@@ -46,20 +51,31 @@ pub enum RampControl {
 pub struct RampProfile {
     /// Units per second; positive.
     pub rate_per_s: f64,
-    /// The smallest step that the device's registers can represent, in the tag's unit; 0 if there is no minimum.
+    /// The smallest step that the device's registers can represent, in the tag's unit; 0 if there
+    /// is no minimum.
     pub resolution: f64,
     /// The interval between two steps.
     pub step_interval: Duration,
 }
 
 impl RampProfile {
-    /// Returns the profile for a tag. It uses the requested rate, capped at the tag's configured rate. Returns `None` if the value is
-    /// written in one step.
+    /// Returns the profile for a tag. It uses the requested rate, capped at the tag's configured
+    /// rate. Returns `None` if the value is written in one step.
     #[must_use]
     pub fn of(device: &DeviceSpec, tag: &TagSpec, requested_per_s: Option<f64>) -> Option<Self> {
         let rate_per_s = tag.ramp_rate(requested_per_s)?;
-        let resolution = if tag.value_type.is_integer() { tag.scale.abs() } else { 0.0 };
-        Some(Self { rate_per_s, resolution, step_interval: device.poll.clamp(STEP_INTERVAL_RANGE.0, STEP_INTERVAL_RANGE.1) })
+        let resolution = if tag.value_type.is_integer() {
+            tag.scale.abs()
+        } else {
+            0.0
+        };
+        Some(Self {
+            rate_per_s,
+            resolution,
+            step_interval: device
+                .poll
+                .clamp(STEP_INTERVAL_RANGE.0, STEP_INTERVAL_RANGE.1),
+        })
     }
 
     /// Returns how long the ramp takes from one value to another. Saturates at `Duration::MAX`.
@@ -93,16 +109,25 @@ impl Ramp {
     /// Creates a ramp from a reading to a target.
     #[must_use]
     pub const fn new(reading: f64, target: f64, profile: RampProfile, now: Moment) -> Self {
-        Self { profile, target, position: reading, advanced_until: now, written: reading, is_paused: false }
+        Self {
+            profile,
+            target,
+            position: reading,
+            advanced_until: now,
+            written: reading,
+            is_paused: false,
+        }
     }
 
-    /// Returns the value that the device is known to have: the reading at first, then the last written step.
+    /// Returns the value that the device is known to have: the reading at first, then the last
+    /// written step.
     #[must_use]
     pub const fn written(&self) -> f64 {
         self.written
     }
 
-    /// Returns the remaining time from the device's value to the target, or `None` while the ramp is paused.
+    /// Returns the remaining time from the device's value to the target, or `None` while the ramp
+    /// is paused.
     #[must_use]
     pub fn time_to_target(&self) -> Option<Duration> {
         (!self.is_paused).then(|| self.profile.duration(self.written, self.target))
@@ -118,12 +143,16 @@ impl Ramp {
         self.is_paused = is_paused;
     }
 
-    /// Advances the ramp to `now`, and returns the value to write if a step is due. The last step is exactly the target.
+    /// Advances the ramp to `now`, and returns the value to write if a step is due. The last step
+    /// is exactly the target.
     #[must_use]
     pub fn step(&mut self, now: Moment) -> Option<f64> {
         self.advance(now);
         let is_large_enough = (self.position - self.written).abs() >= self.profile.resolution;
-        (!self.is_paused && self.position != self.written && (is_large_enough || self.is_at_target(self.position))).then_some(self.position)
+        (!self.is_paused
+            && self.position != self.written
+            && (is_large_enough || self.is_at_target(self.position)))
+        .then_some(self.position)
     }
 
     /// Records that the last step was written with this value.
@@ -140,7 +169,9 @@ impl Ramp {
     /// Returns how long to wait before the next call of [`Ramp::step`].
     #[must_use]
     pub fn time_to_next_step(&self, now: Moment) -> Duration {
-        self.profile.step_interval.saturating_sub(now.saturating_since(self.advanced_until))
+        self.profile
+            .step_interval
+            .saturating_sub(now.saturating_since(self.advanced_until))
     }
 
     #[must_use]
@@ -149,18 +180,25 @@ impl Ramp {
     }
 
     fn advance(&mut self, now: Moment) {
-        let elapsed = now.saturating_since(self.advanced_until).min(self.profile.step_interval * CATCH_UP_STEPS_MAX);
+        let elapsed = now
+            .saturating_since(self.advanced_until)
+            .min(self.profile.step_interval * CATCH_UP_STEPS_MAX);
         self.advanced_until = self.advanced_until.max(now);
         if self.is_paused {
             return;
         }
         let distance = self.profile.rate_per_s * elapsed.as_secs_f64();
         let remaining = self.target - self.position;
-        self.position = if remaining.abs() <= distance { self.target } else { self.position + distance.copysign(remaining) };
+        self.position = if remaining.abs() <= distance {
+            self.target
+        } else {
+            self.position + distance.copysign(remaining)
+        };
     }
 }
 
-/// Converts a number to a value of the same type as `template`. Rounds toward zero for integer types.
+/// Converts a number to a value of the same type as `template`. Rounds toward zero for integer
+/// types.
 #[must_use]
 #[expect(
     clippy::cast_possible_truncation,

@@ -1,5 +1,6 @@
-//! Executes a setpoint as a ramp. The job starts from the device's reading, steps at the ramp rate, and pauses or stops when a user
-//! requests it. This state machine does no I/O, and the caller supplies the time.
+//! Executes a setpoint as a ramp. The job starts from the device's reading, steps at the ramp rate,
+//! and pauses or stops when a user requests it. This state machine does no I/O, and the caller
+//! supplies the time.
 //!
 //! ```text
 //!              a number was read                 the device has the target
@@ -11,10 +12,11 @@
 //!     └──► expired, unknown: the deadline passed before the first step, or the device confirms no step
 //! ```
 //!
-//! A ramp must start before its deadline, and then has no time limit. Every owner of the segment continues a `dispatched` command from the
-//! device's current reading. A step that may not have arrived is not repeated: the device is read again, and the ramp restarts from that
-//! value. So the device never moves faster than the rate, however often the owner changes. Each step is written once. If the device
-//! confirms none of [`WRITES_MAX`] consecutive steps, the ramp ends.
+//! A ramp must start before its deadline, and then has no time limit. Every owner of the segment
+//! continues a `dispatched` command from the device's current reading. A step that may not have
+//! arrived is not repeated: the device is read again, and the ramp restarts from that value. So the
+//! device never moves faster than the rate, however often the owner changes. Each step is written
+//! once. If the device confirms none of [`WRITES_MAX`] consecutive steps, the ramp ends.
 //!
 //! This module knows nothing of sockets or the log.
 
@@ -23,10 +25,13 @@ use crate::job::{BUSY_RETRY_DELAY, Event, WRITES_MAX};
 use crate::ramp::{Ramp, RampControl, RampProfile, as_value};
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Quality, Sample, Timestamp, Value};
+use labkeeper_model::{
+    CommandId, CommandState, Epoch, ErrorCode, Quality, Sample, Timestamp, Value,
+};
 use std::time::Duration;
 
-/// The delay before a read is retried. The bus has its own back-off, and fails at once if a request cannot succeed.
+/// The delay before a read is retried. The bus has its own back-off, and fails at once if a request
+/// cannot succeed.
 const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The next step for the caller, which performs the I/O.
@@ -44,7 +49,8 @@ pub enum Next {
     End,
 }
 
-/// A report about a ramp, for the replicated state. A ramp produces only a few reports, and samples are never reported.
+/// A report about a ramp, for the replicated state. A ramp produces only a few reports, and samples
+/// are never reported.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RampReport {
     /// The state of the ramp's command has changed.
@@ -104,8 +110,8 @@ impl crate::job::Timed for RampJob {
 }
 
 impl RampJob {
-    /// Creates the job for a committed or dispatched command. Returns `None` if the target is not a finite number; such a value is written
-    /// in one step.
+    /// Creates the job for a committed or dispatched command. Returns `None` if the target is not a
+    /// finite number; such a value is written in one step.
     #[must_use]
     pub fn new(record: &TagCommand, plan: RampPlan) -> Option<Self> {
         let target = plan.target.as_f64().filter(|target| target.is_finite())?;
@@ -124,7 +130,8 @@ impl RampJob {
         })
     }
 
-    /// Returns the first step, also after a suspension. The device may have returned since an earlier read failed.
+    /// Returns the first step, also after a suspension. The device may have returned since an
+    /// earlier read failed.
     #[must_use]
     pub fn start(&mut self, control: RampControl, now: Timestamp) -> Next {
         self.last_read_failed = false;
@@ -139,7 +146,9 @@ impl RampJob {
     /// Advances the ramp after a [`Next::Wait`], and returns the next step.
     #[must_use]
     pub fn tick(&mut self, control: RampControl, now: Timestamp, at: Moment) -> Next {
-        let Phase::Ramping(mut ramp) = self.phase else { return self.read(control, Duration::ZERO, now) };
+        let Phase::Ramping(mut ramp) = self.phase else {
+            return self.read(control, Duration::ZERO, now);
+        };
         if control == RampControl::Stop {
             return self.stop(Some(ramp.written()));
         }
@@ -156,7 +165,13 @@ impl RampJob {
 
     /// Handles `event`, and returns the next step.
     #[must_use]
-    pub fn handle(&mut self, event: Event, control: RampControl, now: Timestamp, at: Moment) -> Next {
+    pub fn handle(
+        &mut self,
+        event: Event,
+        control: RampControl,
+        now: Timestamp,
+        at: Moment,
+    ) -> Next {
         match event {
             Event::Read(reading) => match start_value(reading) {
                 Ok(reading) => self.begin(reading, control, now, at),
@@ -172,8 +187,14 @@ impl RampJob {
                 self.mark_dispatched(now);
                 self.unconfirmed += 1;
                 if self.unconfirmed >= WRITES_MAX {
-                    let message = format!("the device has confirmed none of the last {WRITES_MAX} steps: {error}");
-                    return self.end(CommandState::Unknown, now, (ErrorCode::OutcomeUnknown, message));
+                    let message = format!(
+                        "the device has confirmed none of the last {WRITES_MAX} steps: {error}"
+                    );
+                    return self.end(
+                        CommandState::Unknown,
+                        now,
+                        (ErrorCode::OutcomeUnknown, message),
+                    );
                 }
                 self.last_error = error;
                 self.read(control, READ_RETRY_DELAY, now)
@@ -203,13 +224,20 @@ impl RampJob {
     fn begin(&mut self, reading: f64, control: RampControl, now: Timestamp, at: Moment) -> Next {
         self.last_read_failed = false;
         if control != RampControl::Stop {
-            self.reports.push(RampReport::Started(as_value(reading, &self.plan.target)));
+            self.reports
+                .push(RampReport::Started(as_value(reading, &self.plan.target)));
         }
         self.phase = Phase::Ramping(Ramp::new(reading, self.target, self.plan.profile, at));
         self.tick(control, now, at)
     }
 
-    fn handle_not_sent(&mut self, error: String, pause: Duration, control: RampControl, now: Timestamp) -> Next {
+    fn handle_not_sent(
+        &mut self,
+        error: String,
+        pause: Duration,
+        control: RampControl,
+        now: Timestamp,
+    ) -> Next {
         self.last_error = error;
         match self.phase {
             // The step was not sent, so the device still has the last written value.
@@ -220,11 +248,17 @@ impl RampJob {
 
     fn handle_written(&mut self, time: Timestamp, at: Moment) -> Next {
         self.unconfirmed = 0;
-        let Phase::Ramping(mut ramp) = self.phase else { return Next::Read(READ_RETRY_DELAY) };
+        let Phase::Ramping(mut ramp) = self.phase else {
+            return Next::Read(READ_RETRY_DELAY);
+        };
         ramp.handle_written(ramp.position());
         self.phase = Phase::Ramping(ramp);
         self.mark_dispatched(time);
-        if ramp.is_at_target(ramp.written()) { self.arrive(time) } else { Next::Wait(ramp.time_to_next_step(at)) }
+        if ramp.is_at_target(ramp.written()) {
+            self.arrive(time)
+        } else {
+            Next::Wait(ramp.time_to_next_step(at))
+        }
     }
 
     fn arrive(&mut self, time: Timestamp) -> Next {
@@ -245,16 +279,23 @@ impl RampJob {
         if is_paused != self.is_paused {
             self.is_paused = is_paused;
             let value = as_value(ramp.written(), &self.plan.target);
-            self.reports.push(if is_paused { RampReport::Paused(value) } else { RampReport::Resumed(value) });
+            self.reports.push(if is_paused {
+                RampReport::Paused(value)
+            } else {
+                RampReport::Resumed(value)
+            });
         }
     }
 
     fn stop(&mut self, at: Option<f64>) -> Next {
-        self.reports.push(RampReport::Stopped(at.map(|at| as_value(at, &self.plan.target))));
+        self.reports.push(RampReport::Stopped(
+            at.map(|at| as_value(at, &self.plan.target)),
+        ));
         Next::End
     }
 
-    /// Requests a read of the device, from which the ramp restarts. A stop does not wait for a device that does not respond.
+    /// Requests a read of the device, from which the ramp restarts. A stop does not wait for a
+    /// device that does not respond.
     fn read(&mut self, control: RampControl, pause: Duration, now: Timestamp) -> Next {
         self.phase = Phase::Reading;
         match control {
@@ -269,13 +310,29 @@ impl RampJob {
     }
 
     fn give_up(&mut self, now: Timestamp) -> Next {
-        let cause = if self.last_error.is_empty() { String::new() } else { format!(": {}", self.last_error) };
-        let (state, code, detail) = if self.plan.is_inherited {
-            (CommandState::Unknown, ErrorCode::OutcomeUnknown, "and an earlier owner may have taken the first steps")
+        let cause = if self.last_error.is_empty() {
+            String::new()
         } else {
-            (CommandState::Expired, ErrorCode::Expired, "before the first step")
+            format!(": {}", self.last_error)
         };
-        self.end(state, now, (code, format!("the deadline passed {detail}{cause}")))
+        let (state, code, detail) = if self.plan.is_inherited {
+            (
+                CommandState::Unknown,
+                ErrorCode::OutcomeUnknown,
+                "and an earlier owner may have taken the first steps",
+            )
+        } else {
+            (
+                CommandState::Expired,
+                ErrorCode::Expired,
+                "before the first step",
+            )
+        };
+        self.end(
+            state,
+            now,
+            (code, format!("the deadline passed {detail}{cause}")),
+        )
     }
 
     fn end(&mut self, state: CommandState, time: Timestamp, error: (ErrorCode, String)) -> Next {
@@ -283,7 +340,12 @@ impl RampJob {
         Next::End
     }
 
-    fn report_state(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) {
+    fn report_state(
+        &mut self,
+        state: CommandState,
+        time: Timestamp,
+        error: Option<(ErrorCode, String)>,
+    ) {
         let id = self.id;
         let epoch = self.plan.epoch;
         self.reports.push(RampReport::Command(CommandReport {
@@ -299,10 +361,15 @@ impl RampJob {
     }
 }
 
-/// Returns the value of a reading if a ramp may start from it, which needs good quality and a finite number.
+/// Returns the value of a reading if a ramp may start from it, which needs good quality and a
+/// finite number.
 fn start_value(reading: Result<Sample, String>) -> Result<f64, String> {
     let sample = reading?;
-    let value = sample.value.as_ref().and_then(Value::as_f64).filter(|value| value.is_finite());
+    let value = sample
+        .value
+        .as_ref()
+        .and_then(Value::as_f64)
+        .filter(|value| value.is_finite());
     match (sample.quality, value) {
         (Quality::Good, Some(value)) => Ok(value),
         (Quality::Good, None) => Err("the reading is not a number".into()),

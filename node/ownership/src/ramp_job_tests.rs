@@ -35,8 +35,21 @@ fn record(state: CommandState) -> TagCommand {
 }
 
 fn ramp_job(state: CommandState, is_inherited: bool) -> RampJob {
-    let profile = RampProfile { rate_per_s: 1.0, resolution: 0.0, step_interval: Duration::from_millis(100) };
-    RampJob::new(&record(state), RampPlan { target: Value::F64(22.0), profile, epoch: Epoch(3), is_inherited }).expect("a number")
+    let profile = RampProfile {
+        rate_per_s: 1.0,
+        resolution: 0.0,
+        step_interval: Duration::from_millis(100),
+    };
+    RampJob::new(
+        &record(state),
+        RampPlan {
+            target: Value::F64(22.0),
+            profile,
+            epoch: Epoch(3),
+            is_inherited,
+        },
+    )
+    .expect("a number")
 }
 
 /// Runs a ramp against a device that accepts every write, and collects the ramp's reports.
@@ -51,7 +64,14 @@ struct RampHarness {
 
 impl RampHarness {
     fn new(job: RampJob, device: f64) -> Self {
-        Self { job, device, at: 0, writes: vec![], reports: vec![], control: RampControl::Run }
+        Self {
+            job,
+            device,
+            at: 0,
+            writes: vec![],
+            reports: vec![],
+            control: RampControl::Run,
+        }
     }
 
     /// Runs until the time `until`, or until the ramp is finished.
@@ -67,7 +87,11 @@ impl RampHarness {
                 }
                 Next::Read(pause) => {
                     self.advance(pause);
-                    Event::Read(Ok(Sample { time: wall(self.at), value: Some(Value::F64(self.device)), quality: Quality::Good }))
+                    Event::Read(Ok(Sample {
+                        time: wall(self.at),
+                        value: Some(Value::F64(self.device)),
+                        quality: Quality::Good,
+                    }))
                 }
                 Next::Write(value) => {
                     self.device = value.as_f64().expect("a number");
@@ -76,7 +100,9 @@ impl RampHarness {
                     Event::Written(wall(self.at))
                 }
             };
-            next = self.job.handle(event, self.control, wall(self.at), ms(self.at));
+            next = self
+                .job
+                .handle(event, self.control, wall(self.at), ms(self.at));
         }
         self.reports.extend(self.job.take_reports());
         next
@@ -87,7 +113,13 @@ impl RampHarness {
     }
 
     fn states(&self) -> Vec<CommandState> {
-        let state = |ramp_report: &RampReport| if let RampReport::Command(report) = ramp_report { Some(report.state) } else { None };
+        let state = |ramp_report: &RampReport| {
+            if let RampReport::Command(report) = ramp_report {
+                Some(report.state)
+            } else {
+                None
+            }
+        };
         self.reports.iter().filter_map(state).collect()
     }
 }
@@ -98,9 +130,17 @@ fn ramp_moves_from_reading_to_target_with_few_reports() {
     let next = harness.job.start(RampControl::Run, wall(0));
     assert_eq!(harness.run(next, 60_000), Next::Arrived(wall(harness.at)));
     assert_eq!(harness.writes.last().map(|write| write.1), Some(22.0));
-    assert!((1_900..2_200).contains(&harness.at), "two units at one unit per second took {} ms", harness.at);
+    assert!(
+        (1_900..2_200).contains(&harness.at),
+        "two units at one unit per second took {} ms",
+        harness.at
+    );
     assert!(harness.writes.len() >= 18, "{:?}", harness.writes);
-    let steepest = harness.writes.windows(2).map(|w| (w[1].1 - w[0].1) / ((w[1].0 - w[0].0) as f64 / 1_000.0)).fold(0.0, f64::max);
+    let steepest = harness
+        .writes
+        .windows(2)
+        .map(|w| (w[1].1 - w[0].1) / ((w[1].0 - w[0].0) as f64 / 1_000.0))
+        .fold(0.0, f64::max);
     assert!(steepest < 1.0 + 1e-9, "{steepest}");
     assert_eq!(
         (harness.states(), harness.reports.len()),
@@ -117,7 +157,13 @@ fn new_owner_continues_from_the_reading_even_after_the_deadline() {
     harness.at = 50_000;
     let next = harness.job.start(RampControl::Run, wall(50_000));
     assert!(matches!(harness.run(next, 120_000), Next::Arrived(_)));
-    assert_eq!((&harness.reports[0], harness.states()), (&RampReport::Started(Value::F64(21.5)), vec![CommandState::Written]));
+    assert_eq!(
+        (&harness.reports[0], harness.states()),
+        (
+            &RampReport::Started(Value::F64(21.5)),
+            vec![CommandState::Written]
+        )
+    );
     assert!(harness.writes[0].1 < 21.7, "{:?}", harness.writes);
 }
 
@@ -131,10 +177,23 @@ fn ramp_pauses_and_resumes() {
     let (paused_at, steps) = (harness.device, harness.writes.len());
     harness.control = RampControl::Run;
     assert!(matches!(harness.run(next, 60_000), Next::Arrived(_)));
-    assert!(paused_at < 21.1 && harness.writes[steps].1 - paused_at < 0.15, "{paused_at} then {:?}", harness.writes[steps]);
-    let pause_reports: Vec<_> =
-        harness.reports.iter().filter(|report| matches!(report, RampReport::Paused(_) | RampReport::Resumed(_))).collect();
-    assert_eq!(pause_reports, [&RampReport::Paused(Value::F64(paused_at)), &RampReport::Resumed(Value::F64(paused_at))]);
+    assert!(
+        paused_at < 21.1 && harness.writes[steps].1 - paused_at < 0.15,
+        "{paused_at} then {:?}",
+        harness.writes[steps]
+    );
+    let pause_reports: Vec<_> = harness
+        .reports
+        .iter()
+        .filter(|report| matches!(report, RampReport::Paused(_) | RampReport::Resumed(_)))
+        .collect();
+    assert_eq!(
+        pause_reports,
+        [
+            &RampReport::Paused(Value::F64(paused_at)),
+            &RampReport::Resumed(Value::F64(paused_at))
+        ]
+    );
 }
 
 #[test]
@@ -144,7 +203,10 @@ fn stop_leaves_the_device_at_its_current_value() {
     let next = harness.run(next, 1_000);
     harness.control = RampControl::Stop;
     assert_eq!(harness.run(next, 60_000), Next::End);
-    assert_eq!(harness.reports.last(), Some(&RampReport::Stopped(Some(Value::F64(harness.device)))));
+    assert_eq!(
+        harness.reports.last(),
+        Some(&RampReport::Stopped(Some(Value::F64(harness.device))))
+    );
 }
 
 #[test]
@@ -152,54 +214,130 @@ fn stop_does_not_wait_for_an_unresponsive_device() {
     let mut silent = ramp_job(CommandState::Dispatched, true);
     let _ = silent.start(RampControl::Run, wall(0));
     let no_response = Event::Read(Err("connection refused".into()));
-    assert_eq!(silent.handle(no_response.clone(), RampControl::Run, wall(1), ms(1)), Next::Read(READ_RETRY_DELAY));
-    assert_eq!(silent.handle(no_response, RampControl::Stop, wall(2), ms(2)), Next::End);
+    assert_eq!(
+        silent.handle(no_response.clone(), RampControl::Run, wall(1), ms(1)),
+        Next::Read(READ_RETRY_DELAY)
+    );
+    assert_eq!(
+        silent.handle(no_response, RampControl::Stop, wall(2), ms(2)),
+        Next::End
+    );
     assert_eq!(silent.take_reports(), [RampReport::Stopped(None)]);
 }
 
 #[test]
 fn stop_after_a_suspension_reads_the_device_again() {
     let mut job = ramp_job(CommandState::Dispatched, true);
-    let _ = job.handle(Event::Read(Err("connection refused".into())), RampControl::Run, wall(1), ms(1));
-    assert_eq!(job.start(RampControl::Stop, wall(60_000)), Next::Read(Duration::ZERO));
+    let _ = job.handle(
+        Event::Read(Err("connection refused".into())),
+        RampControl::Run,
+        wall(1),
+        ms(1),
+    );
+    assert_eq!(
+        job.start(RampControl::Stop, wall(60_000)),
+        Next::Read(Duration::ZERO)
+    );
 }
 
-/// A ramp is stopped while a step is in flight. A step that was not sent does not count. If the step may have arrived, the device is read.
+/// A ramp is stopped while a step is in flight. A step that was not sent does not count. If the
+/// step may have arrived, the device is read.
 #[test]
 fn stop_during_a_step_reports_the_devices_actual_value() {
-    let read = |value| Event::Read(Ok(Sample { time: wall(0), value: Some(Value::F64(value)), quality: Quality::Good }));
+    let read = |value| {
+        Event::Read(Ok(Sample {
+            time: wall(0),
+            value: Some(Value::F64(value)),
+            quality: Quality::Good,
+        }))
+    };
     let in_flight = || {
         let mut ramp = ramp_job(CommandState::Dispatched, false);
         let _ = ramp.start(RampControl::Run, wall(0));
         let _ = ramp.handle(read(20.0), RampControl::Run, wall(0), ms(0));
-        assert_eq!(ramp.tick(RampControl::Run, wall(100), ms(100)), Next::Write(Value::F64(20.1)));
+        assert_eq!(
+            ramp.tick(RampControl::Run, wall(100), ms(100)),
+            Next::Write(Value::F64(20.1))
+        );
         let _ = ramp.take_reports();
         ramp
     };
     let mut unsent = in_flight();
-    assert_eq!(unsent.handle(Event::NotSent("it is not wanted any more".into()), RampControl::Stop, wall(101), ms(101)), Next::End);
-    assert_eq!(unsent.take_reports(), [RampReport::Stopped(Some(Value::F64(20.0)))]);
+    assert_eq!(
+        unsent.handle(
+            Event::NotSent("it is not wanted any more".into()),
+            RampControl::Stop,
+            wall(101),
+            ms(101)
+        ),
+        Next::End
+    );
+    assert_eq!(
+        unsent.take_reports(),
+        [RampReport::Stopped(Some(Value::F64(20.0)))]
+    );
 
     let mut in_doubt = in_flight();
     assert_eq!(
-        in_doubt.handle(Event::MayHaveReached("timeout".into()), RampControl::Stop, wall(101), ms(101)),
+        in_doubt.handle(
+            Event::MayHaveReached("timeout".into()),
+            RampControl::Stop,
+            wall(101),
+            ms(101)
+        ),
         Next::Read(READ_RETRY_DELAY)
     );
-    assert_eq!(in_doubt.handle(read(20.1), RampControl::Stop, wall(201), ms(201)), Next::End);
-    assert_eq!(in_doubt.take_reports(), [RampReport::Stopped(Some(Value::F64(20.1)))]);
+    assert_eq!(
+        in_doubt.handle(read(20.1), RampControl::Stop, wall(201), ms(201)),
+        Next::End
+    );
+    assert_eq!(
+        in_doubt.take_reports(),
+        [RampReport::Stopped(Some(Value::F64(20.1)))]
+    );
 }
 
 #[test]
 fn possibly_lost_step_is_followed_by_a_read() {
-    for lost in [Event::MayHaveReached("timeout".into()), Event::NotSent("connection refused".into())] {
+    for lost in [
+        Event::MayHaveReached("timeout".into()),
+        Event::NotSent("connection refused".into()),
+    ] {
         let mut ramp = ramp_job(CommandState::Committed, false);
         let _ = ramp.start(RampControl::Run, wall(0));
-        let read = |value| Event::Read(Ok(Sample { time: wall(0), value: Some(Value::F64(value)), quality: Quality::Good }));
-        assert_eq!(ramp.handle(read(20.0), RampControl::Run, wall(0), ms(0)), Next::Wait(Duration::from_millis(100)));
-        assert_eq!(ramp.tick(RampControl::Run, wall(100), ms(100)), Next::Write(Value::F64(20.1)));
-        assert_eq!(ramp.handle(lost.clone(), RampControl::Run, wall(400), ms(400)), Next::Read(READ_RETRY_DELAY), "{lost:?}");
-        assert_eq!(ramp.is_dispatched(), matches!(lost, Event::MayHaveReached(_)));
-        assert_eq!(ramp.handle(read(5.0), RampControl::Run, wall(60_000).min(wall(500)), ms(500)), Next::Wait(Duration::from_millis(100)));
+        let read = |value| {
+            Event::Read(Ok(Sample {
+                time: wall(0),
+                value: Some(Value::F64(value)),
+                quality: Quality::Good,
+            }))
+        };
+        assert_eq!(
+            ramp.handle(read(20.0), RampControl::Run, wall(0), ms(0)),
+            Next::Wait(Duration::from_millis(100))
+        );
+        assert_eq!(
+            ramp.tick(RampControl::Run, wall(100), ms(100)),
+            Next::Write(Value::F64(20.1))
+        );
+        assert_eq!(
+            ramp.handle(lost.clone(), RampControl::Run, wall(400), ms(400)),
+            Next::Read(READ_RETRY_DELAY),
+            "{lost:?}"
+        );
+        assert_eq!(
+            ramp.is_dispatched(),
+            matches!(lost, Event::MayHaveReached(_))
+        );
+        assert_eq!(
+            ramp.handle(
+                read(5.0),
+                RampControl::Run,
+                wall(60_000).min(wall(500)),
+                ms(500)
+            ),
+            Next::Wait(Duration::from_millis(100))
+        );
         assert_eq!(
             ramp.tick(RampControl::Run, wall(600), ms(600)),
             Next::Write(Value::F64(5.1)),
@@ -220,32 +358,60 @@ fn ramp_ends_after_three_unconfirmed_steps() {
         next = match next {
             Next::Write(_) => {
                 writes += 1;
-                ramp.handle(Event::MayHaveReached("timeout".into()), RampControl::Run, wall(at), ms(at))
+                ramp.handle(
+                    Event::MayHaveReached("timeout".into()),
+                    RampControl::Run,
+                    wall(at),
+                    ms(at),
+                )
             }
             Next::Read(_) => {
-                let read = Sample { time: wall(at), value: Some(Value::F64(20.0)), quality: Quality::Good };
+                let read = Sample {
+                    time: wall(at),
+                    value: Some(Value::F64(20.0)),
+                    quality: Quality::Good,
+                };
                 ramp.handle(Event::Read(Ok(read)), RampControl::Run, wall(at), ms(at))
             }
             _ => ramp.tick(RampControl::Run, wall(at), ms(at)),
         };
     }
     assert_eq!(writes, WRITES_MAX);
-    assert!(matches!(ramp.take_reports().last(), Some(RampReport::Command(report)) if report.state == CommandState::Unknown));
+    assert!(
+        matches!(ramp.take_reports().last(), Some(RampReport::Command(report)) if report.state == CommandState::Unknown)
+    );
 }
 
 #[test]
 fn ramp_does_not_start_after_its_deadline() {
-    let bad = || Event::Read(Ok(Sample { time: wall(0), value: Some(Value::F64(20.0)), quality: Quality::Bad(BadReason::Timeout) }));
-    for (is_inherited, state) in [(false, CommandState::Expired), (true, CommandState::Unknown)] {
+    let bad = || {
+        Event::Read(Ok(Sample {
+            time: wall(0),
+            value: Some(Value::F64(20.0)),
+            quality: Quality::Bad(BadReason::Timeout),
+        }))
+    };
+    for (is_inherited, state) in [
+        (false, CommandState::Expired),
+        (true, CommandState::Unknown),
+    ] {
         let mut late = ramp_job(CommandState::Committed, is_inherited);
-        assert_eq!(late.start(RampControl::Run, wall(9_999)), Next::Read(Duration::ZERO));
+        assert_eq!(
+            late.start(RampControl::Run, wall(9_999)),
+            Next::Read(Duration::ZERO)
+        );
         assert_eq!(
             late.handle(bad(), RampControl::Run, wall(9_999), ms(9_999)),
             Next::Read(READ_RETRY_DELAY),
             "a ramp must not start from a bad reading"
         );
-        assert_eq!(late.handle(bad(), RampControl::Run, DEADLINE, ms(10_000)), Next::End);
-        assert!(matches!(&late.take_reports()[..], [RampReport::Command(report)] if report.state == state));
+        assert_eq!(
+            late.handle(bad(), RampControl::Run, DEADLINE, ms(10_000)),
+            Next::End
+        );
+        assert!(
+            matches!(&late.take_reports()[..], [RampReport::Command(report)] if report.state == state)
+        );
     }
 }
 
@@ -254,14 +420,24 @@ fn refused_step_fails_the_ramp() {
     let mut refused = ramp_job(CommandState::Dispatched, true);
     let _ = refused.start(RampControl::Run, wall(0));
     assert_eq!(
-        refused.handle(Event::Refused(ErrorCode::WriteFailed, "interlock door".into()), RampControl::Run, wall(1), ms(1)),
+        refused.handle(
+            Event::Refused(ErrorCode::WriteFailed, "interlock door".into()),
+            RampControl::Run,
+            wall(1),
+            ms(1)
+        ),
         Next::End
     );
-    assert!(matches!(&refused.take_reports()[..], [RampReport::Command(report)] if report.state == CommandState::Failed));
+    assert!(
+        matches!(&refused.take_reports()[..], [RampReport::Command(report)] if report.state == CommandState::Failed)
+    );
 }
 
 #[test]
 fn non_numeric_target_is_not_ramped() {
-    let plan = RampPlan { target: Value::Bool(true), ..ramp_job(CommandState::Committed, false).plan };
+    let plan = RampPlan {
+        target: Value::Bool(true),
+        ..ramp_job(CommandState::Committed, false).plan
+    };
     assert!(RampJob::new(&record(CommandState::Committed), plan).is_none());
 }

@@ -1,8 +1,8 @@
-//! Applies the takeover policy: compares each earlier setpoint with the new owner's first reading, and chooses an action. The module does
-//! no I/O.
+//! Applies the takeover policy: compares each earlier setpoint with the new owner's first reading,
+//! and chooses an action. The module does no I/O.
 //!
-//! The device's value stands unless a policy or a user decides otherwise. Without a reading only a safe value is written. With a reading,
-//! the tag's policy decides.
+//! The device's value stands unless a policy or a user decides otherwise. Without a reading only a
+//! safe value is written. With a reading, the tag's policy decides.
 //!
 //! | policy | the device has the setpoint | it has another value | it cannot be read |
 //! |---|---|---|---|
@@ -11,12 +11,15 @@
 //! | safe | set to the safe value, unless that is the setpoint | the same | unreadable, and set to the safe value |
 //! | hold | held until an operator confirms | the same | unreadable |
 //!
-//! A tag that an interlock has forced to its safe value, or may have forced, stays there regardless of the policy. Neither the end of the
-//! trip nor a change of owner restores the previous setpoint. A user must set it again.
+//! A tag that an interlock has forced to its safe value, or may have forced, stays there regardless
+//! of the policy. Neither the end of the trip nor a change of owner restores the previous setpoint.
+//! A user must set it again.
 //!
-//! A tag that has a write hold for another reason (a dangerous tag whose owner was lost) is treated as if its policy were `hold`. An
-//! outstanding setpoint is not reconciled here: it is a command in progress, and its job reads the device first. A setpoint that never
-//! reached its device (because it expired, was refused or was cancelled) says nothing about the value that the device should have.
+//! A tag that has a write hold for another reason (a dangerous tag whose owner was lost) is treated
+//! as if its policy were `hold`. An outstanding setpoint is not reconciled here: it is a command in
+//! progress, and its job reads the device first. A setpoint that never reached its device (because
+//! it expired, was refused or was cancelled) says nothing about the value that the device should
+//! have.
 
 use labkeeper_machine::interlocks::{InterlockView, Verdict};
 use labkeeper_machine::{Machine, ReconcileOutcome, Setpoint};
@@ -40,37 +43,58 @@ pub enum PolicyOverride {
     Free,
     /// The tag has a write hold: an operator must confirm first.
     Held,
-    /// An interlock has forced the tag to its safe value, or may have. The previous owner may have been lost between the write and its
-    /// report.
+    /// An interlock has forced the tag to its safe value, or may have. The previous owner may have
+    /// been lost between the write and its report.
     Forced,
 }
 
-/// Decides about every setpoint of a device that has just been read completely. `readings` has a sample for each readable tag.
+/// Decides about every setpoint of a device that has just been read completely. `readings` has a
+/// sample for each readable tag.
 #[must_use]
-pub fn reconcile_device(machine: &Machine, device: &Name, readings: &BTreeMap<Name, Sample>) -> Vec<(TagPath, Decision)> {
-    let Some(spec) = machine.site().devices.get(device) else { return vec![] };
+pub fn reconcile_device(
+    machine: &Machine,
+    device: &Name,
+    readings: &BTreeMap<Name, Sample>,
+) -> Vec<(TagPath, Decision)> {
+    let Some(spec) = machine.site().devices.get(device) else {
+        return vec![];
+    };
     let reconcile_tag = |(name, tag): (&Name, &TagSpec)| {
         let path = TagPath::new(&spec.segment, device, name);
         let setpoint = machine.setpoint(&path)?;
-        let decision = reconcile(name, tag, setpoint, override_of(machine, &path, tag), readings)?;
+        let decision = reconcile(
+            name,
+            tag,
+            setpoint,
+            override_of(machine, &path, tag),
+            readings,
+        )?;
         Some((path, decision))
     };
     spec.tags.iter().filter_map(reconcile_tag).collect()
 }
 
 fn override_of(machine: &Machine, path: &TagPath, spec: &TagSpec) -> PolicyOverride {
-    // With the policy `safe`, the outcome `DrivenSafe` comes from a takeover, and does not indicate an interlock.
+    // With the policy `safe`, the outcome `DrivenSafe` comes from a takeover, and does not indicate
+    // an interlock.
     let was_forced = || {
-        let is_set_safe = machine.drift(path).is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
+        let is_set_safe = machine
+            .drift(path)
+            .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
         is_set_safe && spec.takeover != Takeover::Safe
     };
     let may_force = |status: InterlockView<'_>| {
-        let has_tripped = status.state.latched || matches!(status.state.verdict, Some(Verdict::Tripped { .. }));
+        let has_tripped =
+            status.state.latched || matches!(status.state.verdict, Some(Verdict::Tripped { .. }));
         status.spec.stage.forces_safe() && status.defeat().is_none() && has_tripped
     };
     if machine.has_restore_hold(path) {
         PolicyOverride::Held
-    } else if was_forced() || machine.interlocks_of(path).any(|(_, interlock)| may_force(interlock)) {
+    } else if was_forced()
+        || machine
+            .interlocks_of(path)
+            .any(|(_, interlock)| may_force(interlock))
+    {
         PolicyOverride::Forced
     } else if machine.hold(path).is_some() || machine.has_fault_outdated_reassert(path) {
         PolicyOverride::Held
@@ -89,7 +113,8 @@ pub fn reconcile(
     readings: &BTreeMap<Name, Sample>,
 ) -> Option<Decision> {
     use CommandState::{Unknown, Verified, VerifyFailed, Written};
-    // A stop leaves the device anywhere on its way, and a failed setpoint leaves it at the earlier value.
+    // A stop leaves the device anywhere on its way, and a failed setpoint leaves it at the earlier
+    // value.
     let may_be_unsafe = setpoint.state.is_terminal() && spec.takeover == Takeover::Safe;
     if !may_be_unsafe && !matches!(setpoint.state, Written | Verified | VerifyFailed | Unknown) {
         return None;
@@ -100,33 +125,58 @@ pub fn reconcile(
     }
     let tolerance = verification.as_ref().map_or(0.0, |verify| verify.tolerance);
     let reading = verification.and_then(|verify| readings.get(&verify.readback));
-    // A stopped PLC applies its outputs when it runs again, so they must still be made safe or held.
+    // A stopped PLC applies its outputs when it runs again, so they must still be made safe or
+    // held.
     let is_protected_while_stopped = matches!(spec.takeover, Takeover::Safe | Takeover::Hold)
-        && reading.is_some_and(|sample| sample.quality == Quality::Uncertain(UncertainReason::Source));
-    let Some(actual) =
-        reading.filter(|sample| sample.quality == Quality::Good || is_protected_while_stopped).and_then(|sample| sample.value.clone())
+        && reading
+            .is_some_and(|sample| sample.quality == Quality::Uncertain(UncertainReason::Source));
+    let Some(actual) = reading
+        .filter(|sample| sample.quality == Quality::Good || is_protected_while_stopped)
+        .and_then(|sample| sample.value.clone())
     else {
-        let write = spec.safe.clone().filter(|_| spec.takeover == Takeover::Safe && policy_override == PolicyOverride::Free);
-        // Report nothing for a forced tag, so that the replicated state keeps its record of the forcing.
-        return (policy_override != PolicyOverride::Forced).then_some(Decision { outcome: ReconcileOutcome::Unreadable, write });
+        let write = spec
+            .safe
+            .clone()
+            .filter(|_| spec.takeover == Takeover::Safe && policy_override == PolicyOverride::Free);
+        // Report nothing for a forced tag, so that the replicated state keeps its record of the
+        // forcing.
+        return (policy_override != PolicyOverride::Forced).then_some(Decision {
+            outcome: ReconcileOutcome::Unreadable,
+            write,
+        });
     };
     let matches = |wanted: &Value| !is_protected_while_stopped && actual.within(wanted, tolerance);
-    let report_only = |outcome| Some(Decision { outcome, write: None });
+    let report_only = |outcome| {
+        Some(Decision {
+            outcome,
+            write: None,
+        })
+    };
     match (spec.takeover, &spec.safe) {
-        _ if policy_override == PolicyOverride::Forced => report_only(ReconcileOutcome::DrivenSafe { actual }),
+        _ if policy_override == PolicyOverride::Forced => {
+            report_only(ReconcileOutcome::DrivenSafe { actual })
+        }
         (Takeover::Hold, _) => report_only(ReconcileOutcome::Held { actual }),
-        _ if policy_override == PolicyOverride::Held => report_only(ReconcileOutcome::Held { actual }),
-        (Takeover::Safe, Some(safe)) if matches(safe) && matches(&setpoint.value) => report_only(ReconcileOutcome::Matches),
+        _ if policy_override == PolicyOverride::Held => {
+            report_only(ReconcileOutcome::Held { actual })
+        }
+        (Takeover::Safe, Some(safe)) if matches(safe) && matches(&setpoint.value) => {
+            report_only(ReconcileOutcome::Matches)
+        }
         (Takeover::Safe, Some(safe)) => {
             let write = (!matches(safe)).then(|| safe.clone());
-            Some(Decision { outcome: ReconcileOutcome::DrivenSafe { actual }, write })
+            Some(Decision {
+                outcome: ReconcileOutcome::DrivenSafe { actual },
+                write,
+            })
         }
         _ if matches(&setpoint.value) => report_only(ReconcileOutcome::Matches),
-        // Reassert only successful writes. If a write was reported as failed or unknown, its client does not expect it to take effect
-        // later.
-        (Takeover::Reassert, _) if matches!(setpoint.state, Written | Verified) => {
-            Some(Decision { outcome: ReconcileOutcome::Reasserted { actual }, write: Some(setpoint.value.clone()) })
-        }
+        // Reassert only successful writes. If a write was reported as failed or unknown, its client
+        // does not expect it to take effect later.
+        (Takeover::Reassert, _) if matches!(setpoint.state, Written | Verified) => Some(Decision {
+            outcome: ReconcileOutcome::Reasserted { actual },
+            write: Some(setpoint.value.clone()),
+        }),
         _ => report_only(ReconcileOutcome::Adopted { actual }),
     }
 }

@@ -1,29 +1,43 @@
-//! Decides whether an output that an interlock forces is confirmed safe, and when a doubt raises an alarm. The module does no I/O, and the
-//! caller supplies the time.
+//! Decides whether an output that an interlock forces is confirmed safe, and when a doubt raises an
+//! alarm. The module does no I/O, and the caller supplies the time.
 //!
-//! Only a good readback confirms a safe value. For an output without a readback, the device's acknowledgement is the best evidence.
+//! Only a good readback confirms a safe value. For an output without a readback, the device's
+//! acknowledgement is the best evidence.
 
 use crate::Moment;
 use crate::safe_write::{OutputState, shown_value};
 use labkeeper_model::{Quality, Sample, Value};
 use std::time::Duration;
 
-/// How long an output may be in doubt without an alarm. It covers the first three attempts to write it.
+/// How long an output may be in doubt without an alarm. It covers the first three attempts to write
+/// it.
 const ALARM_AFTER: Duration = Duration::from_secs(3);
-/// How long an output must stay confirmed. It covers two attempts, so a device that undoes each write does not count as safe in between.
+/// How long an output must stay confirmed. It covers two attempts, so a device that undoes each
+/// write does not count as safe in between.
 const SAFE_AFTER: Duration = Duration::from_secs(2);
 
-/// Returns why an output is not confirmed safe, or `None` if it is. `is_acknowledged` means that the device itself accepted the last write.
-/// The text has no readings, because each new text costs a log entry.
+/// Returns why an output is not confirmed safe, or `None` if it is. `is_acknowledged` means that
+/// the device itself accepted the last write. The text has no readings, because each new text costs
+/// a log entry.
 #[must_use]
-pub fn doubt(safe: &Value, tolerance: f64, state: &OutputState, is_acknowledged: bool) -> Option<&'static str> {
-    let differs = |sample: &Sample| shown_value(sample).is_some_and(|value| !value.within(safe, tolerance));
+pub fn doubt(
+    safe: &Value,
+    tolerance: f64,
+    state: &OutputState,
+    is_acknowledged: bool,
+) -> Option<&'static str> {
+    let differs =
+        |sample: &Sample| shown_value(sample).is_some_and(|value| !value.within(safe, tolerance));
     match &state.readback {
-        Some(readback) if readback.quality != Quality::Good || readback.value.is_none() => Some("it has no good readback"),
+        Some(readback) if readback.quality != Quality::Good || readback.value.is_none() => {
+            Some("it has no good readback")
+        }
         Some(readback) if differs(readback) => Some("its readback has another value"),
         _ if state.output.as_ref().is_some_and(differs) => Some("it is set to another value"),
         None if state.is_offline => Some("its device is offline"),
-        None if !is_acknowledged => Some("it has no readback, and its device has not acknowledged the write"),
+        None if !is_acknowledged => {
+            Some("it has no readback, and its device has not acknowledged the write")
+        }
         _ => None,
     }
 }
@@ -54,10 +68,14 @@ impl SafeCheck {
             self.doubted = Some((self.doubted.map_or(now, |(first, _)| first), now));
             self.cause = cause;
         }
-        self.doubted = self.doubted.filter(|(_, latest)| now.saturating_since(*latest) < SAFE_AFTER);
+        self.doubted = self
+            .doubted
+            .filter(|(_, latest)| now.saturating_since(*latest) < SAFE_AFTER);
         match self.doubted {
             None => Safety::Confirmed,
-            Some((first, latest)) if latest.saturating_since(first) < ALARM_AFTER => Safety::Pending,
+            Some((first, latest)) if latest.saturating_since(first) < ALARM_AFTER => {
+                Safety::Pending
+            }
             Some(_) => Safety::NotConfirmed(self.cause.clone()),
         }
     }
@@ -68,10 +86,14 @@ mod tests {
     use super::*;
     use labkeeper_model::{BadReason, Timestamp, UncertainReason};
 
-    /// Each character is one second. In `doubts`, x is a doubt. In the result, ? is pending and ! is an alarm.
+    /// Each character is one second. In `doubts`, x is a doubt. In the result, ? is pending and !
+    /// is an alarm.
     fn timeline(doubts: &str) -> String {
         let mut check = SafeCheck::default();
-        let step = |(second, doubt): (u64, char)| match check.handle((doubt == 'x').then(String::new), Moment(second * 1_000_000_000)) {
+        let step = |(second, doubt): (u64, char)| match check.handle(
+            (doubt == 'x').then(String::new),
+            Moment(second * 1_000_000_000),
+        ) {
             Safety::Confirmed => '.',
             Safety::Pending => '?',
             Safety::NotConfirmed(_) => '!',
@@ -88,8 +110,18 @@ mod tests {
 
     #[test]
     fn only_a_good_readback_confirms_an_output_that_has_one() {
-        let sample = |value, quality| Some(Sample { time: Timestamp(0), value: Some(Value::F64(value)), quality });
-        let (good, stale, bad) = (Quality::Good, Quality::Uncertain(UncertainReason::Stale), Quality::Bad(BadReason::Timeout));
+        let sample = |value, quality| {
+            Some(Sample {
+                time: Timestamp(0),
+                value: Some(Value::F64(value)),
+                quality,
+            })
+        };
+        let (good, stale, bad) = (
+            Quality::Good,
+            Quality::Uncertain(UncertainReason::Stale),
+            Quality::Bad(BadReason::Timeout),
+        );
         for (output, readback, is_acknowledged, is_confirmed) in [
             (sample(50.0, bad), sample(0.1, good), false, true),
             (sample(50.0, good), sample(0.0, good), true, false),
@@ -99,8 +131,16 @@ mod tests {
             (None, None, true, true),
             (None, None, false, false),
         ] {
-            let state = OutputState { output, readback, is_offline: false };
-            assert_eq!(doubt(&Value::F64(0.0), 0.5, &state, is_acknowledged).is_none(), is_confirmed, "{state:?}");
+            let state = OutputState {
+                output,
+                readback,
+                is_offline: false,
+            };
+            assert_eq!(
+                doubt(&Value::F64(0.0), 0.5, &state, is_acknowledged).is_none(),
+                is_confirmed,
+                "{state:?}"
+            );
         }
     }
 }

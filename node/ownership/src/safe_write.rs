@@ -1,4 +1,5 @@
-//! Decides when to write the safe value of an output that an interlock forces. The module does no I/O, and the caller supplies the time.
+//! Decides when to write the safe value of an output that an interlock forces. The module does no
+//! I/O, and the caller supplies the time.
 //!
 //! | the output and its readback | the safe value is written |
 //! |---|---|
@@ -7,29 +8,33 @@
 //! | the readback is bad | repeatedly |
 //! | otherwise, as with a write-only output | until the device has acknowledged it |
 //!
-//! A reading can only make a write unnecessary, and never forbids one. The bus decides whether the device can be reached.
+//! A reading can only make a write unnecessary, and never forbids one. The bus decides whether the
+//! device can be reached.
 
 use crate::Moment;
 use crate::job::WRITES_MAX;
 use labkeeper_model::{Quality, Sample, Value};
 use std::time::Duration;
 
-/// The delay between two attempts to write a tag's safe value. It allows for two of a bus's initial connection attempts, and for a reading
-/// in between.
+/// The delay between two attempts to write a tag's safe value. It allows for two of a bus's initial
+/// connection attempts, and for a reading in between.
 const FORCE_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// After [`WRITES_MAX`] attempts that did not make an output safe, the delay doubles up to this limit. A device that
-/// does not accept its safe value then gets 144 writes a day. Device memory that endures 100,000 writes then survives a trip that lasts two
-/// years.
+/// After [`WRITES_MAX`] attempts that did not make an output safe, the delay doubles up to this
+/// limit. A device that does not accept its safe value then gets 144 writes a day. Device memory
+/// that endures 100,000 writes then survives a trip that lasts two years.
 const FORCE_RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
-/// The number of attempts that still count once an output is safe or its device is offline. Noise at the edge of the tolerance then costs
-/// one write a minute. A rise or a return of the device does not wait for that.
+/// The number of attempts that still count once an output is safe or its device is offline. Noise
+/// at the edge of the tolerance then costs one write a minute. A rise or a return of the device
+/// does not wait for that.
 const ATTEMPTS_KEPT_MAX: u32 = WRITES_MAX + 5;
-/// The same after a lost write, which wears no memory. The delay of 4 s leaves most of a shared line's time to other devices.
+/// The same after a lost write, which wears no memory. The delay of 4 s leaves most of a shared
+/// line's time to other devices.
 const ATTEMPTS_LOST_MAX: u32 = WRITES_MAX + 1;
-/// An output that kept its value for this long is not ramping, so its next change is a new setting. It equals ten default poll intervals.
+/// An output that kept its value for this long is not ramping, so its next change is a new setting.
+/// It equals ten default poll intervals.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
-/// A noisy readback is rising if its distance from the safe value has grown by this factor, and by twice the tolerance, since the last
-/// attempt.
+/// A noisy readback is rising if its distance from the safe value has grown by this factor, and by
+/// twice the tolerance, since the last attempt.
 const RISE_FACTOR: f64 = 1.25;
 
 /// The outcome of an attempt to write a tag's safe value.
@@ -50,7 +55,8 @@ pub enum SafeWriteOutcome {
 pub struct OutputState {
     /// The reading of the output itself. `None` if it is write-only.
     pub output: Option<Sample>,
-    /// The reading that verifies writes, which by default is the output's own. `None` if writes cannot be verified.
+    /// The reading that verifies writes, which by default is the output's own. `None` if writes
+    /// cannot be verified.
     pub readback: Option<Sample>,
     /// Whether the device has stopped responding.
     pub is_offline: bool,
@@ -62,7 +68,8 @@ pub struct SafeWriteSchedule {
     last_attempt: Option<Moment>,
     /// Whether the device was offline at the start of the last attempt.
     was_offline: bool,
-    /// Whether the last attempt reached the device. Only such attempts back off, so that a device is written as soon as it returns.
+    /// Whether the last attempt reached the device. Only such attempts back off, so that a device
+    /// is written as soon as it returns.
     was_reached: bool,
     was_acknowledged: bool,
     was_unanswered: bool,
@@ -70,9 +77,11 @@ pub struct SafeWriteSchedule {
     left_at: Option<Value>,
     changed_at: Option<Moment>,
     attempts: u32,
-    /// The number of attempts when the output's own reading stopped being good. `None` while it is good.
+    /// The number of attempts when the output's own reading stopped being good. `None` while it is
+    /// good.
     attempts_before_fault: Option<u32>,
-    /// The number of attempts that skip the backoff, because the device may have been switched on. An acknowledged write ends them.
+    /// The number of attempts that skip the backoff, because the device may have been switched on.
+    /// An acknowledged write ends them.
     prompt_attempts: u32,
     /// The readback after its last change by more than the tolerance.
     readback: Option<Value>,
@@ -84,9 +93,16 @@ pub struct SafeWriteSchedule {
 }
 
 impl SafeWriteSchedule {
-    /// Returns whether to write the safe value now. If so, pass the result to [`Self::handle_outcome`].
+    /// Returns whether to write the safe value now. If so, pass the result to
+    /// [`Self::handle_outcome`].
     #[must_use]
-    pub fn is_due(&mut self, safe: &Value, tolerance: f64, state: &OutputState, now: Moment) -> bool {
+    pub fn is_due(
+        &mut self,
+        safe: &Value,
+        tolerance: f64,
+        state: &OutputState,
+        now: Moment,
+    ) -> bool {
         // An offline device may be restarting, and then forgets the write.
         self.was_acknowledged &= !state.is_offline;
         if let Some(value) = state.output.as_ref().and_then(shown_value) {
@@ -104,11 +120,19 @@ impl SafeWriteSchedule {
         } else if has_returned {
             self.prompt_attempts = WRITES_MAX;
         }
-        let stored = state.output.as_ref().or(state.readback.as_ref()).and_then(shown_value);
+        let stored = state
+            .output
+            .as_ref()
+            .or(state.readback.as_ref())
+            .and_then(shown_value);
         if self.was_unanswered && stored.is_none_or(|value| !value.within(safe, tolerance)) {
             self.attempts = self.attempts.min(ATTEMPTS_LOST_MAX);
         }
-        if state.output.as_ref().is_some_and(|sample| sample.quality != Quality::Good) {
+        if state
+            .output
+            .as_ref()
+            .is_some_and(|sample| sample.quality != Quality::Good)
+        {
             self.attempts_before_fault.get_or_insert(self.attempts);
         } else if let Some(before) = self.attempts_before_fault.take().filter(|_| !is_safe) {
             // Attempts during a fault must not delay the write to a device that has recovered.
@@ -117,7 +141,11 @@ impl SafeWriteSchedule {
         if is_safe || state.is_offline {
             self.attempts = self.attempts.min(ATTEMPTS_KEPT_MAX);
         }
-        if is_safe || self.last_attempt.is_some_and(|last| now.saturating_since(last) < self.retry_delay()) {
+        if is_safe
+            || self
+                .last_attempt
+                .is_some_and(|last| now.saturating_since(last) < self.retry_delay())
+        {
             return false;
         }
         self.last_attempt = Some(now);
@@ -130,9 +158,15 @@ impl SafeWriteSchedule {
     pub fn handle_outcome(&mut self, outcome: SafeWriteOutcome) {
         self.was_acknowledged = outcome == SafeWriteOutcome::Written;
         self.was_unanswered = outcome == SafeWriteOutcome::Unanswered;
-        self.was_reached = self.was_acknowledged || (outcome != SafeWriteOutcome::NotSent && !self.was_offline);
+        self.was_reached =
+            self.was_acknowledged || (outcome != SafeWriteOutcome::NotSent && !self.was_offline);
         self.attempts = self.attempts.saturating_add(u32::from(self.was_reached));
-        self.prompt_attempts = if self.was_acknowledged { 0 } else { self.prompt_attempts.saturating_sub(u32::from(self.was_reached)) };
+        self.prompt_attempts = if self.was_acknowledged {
+            0
+        } else {
+            self.prompt_attempts
+                .saturating_sub(u32::from(self.was_reached))
+        };
     }
 
     /// Returns the number of attempts that count towards the backoff.
@@ -142,48 +176,75 @@ impl SafeWriteSchedule {
     }
 
     fn is_safe(&self, safe: &Value, tolerance: f64, state: &OutputState) -> bool {
-        let shows_safe = |sample: &Sample| shown_value(sample).map(|value| value.within(safe, tolerance));
+        let shows_safe =
+            |sample: &Sample| shown_value(sample).map(|value| value.within(safe, tolerance));
         let is_good = |sample: &Sample| sample.quality == Quality::Good;
         let (output, readback) = (state.output.as_ref(), state.readback.as_ref());
         output.and_then(shows_safe) != Some(false)
             && readback.is_none_or(|sample| shows_safe(sample) == Some(true))
-            && (self.was_acknowledged || (output.is_some_and(is_good) && readback.is_some_and(is_good)))
+            && (self.was_acknowledged
+                || (output.is_some_and(is_good) && readback.is_some_and(is_good)))
     }
 
-    /// Restarts the backoff if the output was set to another value. An output that approaches its safe value keeps backing off.
+    /// Restarts the backoff if the output was set to another value. An output that approaches its
+    /// safe value keeps backing off.
     fn handle_output(&mut self, value: &Value, safe: &Value, tolerance: f64, now: Moment) {
-        if self.left_at.as_ref().is_some_and(|left_at| value.within(left_at, tolerance)) {
+        if self
+            .left_at
+            .as_ref()
+            .is_some_and(|left_at| value.within(left_at, tolerance))
+        {
             return;
         }
-        let is_closer = self.left_at.as_ref().is_some_and(|old| is_closer(value, old, safe));
-        let was_settled = self.changed_at.replace(now).is_some_and(|at| now.saturating_since(at) >= SETTLED_AFTER);
+        let is_closer = self
+            .left_at
+            .as_ref()
+            .is_some_and(|old| is_closer(value, old, safe));
+        let was_settled = self
+            .changed_at
+            .replace(now)
+            .is_some_and(|at| now.saturating_since(at) >= SETTLED_AFTER);
         if !is_closer || was_settled {
             self.attempts = 0;
         }
         self.left_at = Some(value.clone());
     }
 
-    /// Skips the backoff if a steady or falling readback moves away from the safe value. A readback that keeps doing so may be noise, and
-    /// needs a larger rise.
+    /// Skips the backoff if a steady or falling readback moves away from the safe value. A readback
+    /// that keeps doing so may be noise, and needs a larger rise.
     fn handle_readback(&mut self, value: &Value, safe: &Value, tolerance: f64, now: Moment) {
-        let distance = distance(value, safe).unwrap_or(if value == safe { 0.0 } else { f64::INFINITY });
-        let closest = self.closest.map_or(distance, |closest| closest.min(distance));
+        let distance =
+            distance(value, safe).unwrap_or(if value == safe { 0.0 } else { f64::INFINITY });
+        let closest = self
+            .closest
+            .map_or(distance, |closest| closest.min(distance));
         self.closest = Some(closest);
         if distance > closest * RISE_FACTOR + 2.0 * tolerance {
             self.prompt_attempts = WRITES_MAX;
         }
-        if self.readback.as_ref().is_some_and(|old| value.within(old, tolerance)) {
+        if self
+            .readback
+            .as_ref()
+            .is_some_and(|old| value.within(old, tolerance))
+        {
             return;
         }
-        let is_away = self.readback.replace(value.clone()).is_some_and(|old| !is_closer(value, &old, safe));
-        if is_away && !value.within(safe, tolerance) && is_long_ago(self.rose_at.replace(now), now) {
+        let is_away = self
+            .readback
+            .replace(value.clone())
+            .is_some_and(|old| !is_closer(value, &old, safe));
+        if is_away && !value.within(safe, tolerance) && is_long_ago(self.rose_at.replace(now), now)
+        {
             self.prompt_attempts = WRITES_MAX;
         }
     }
 
     fn retry_delay(&self) -> Duration {
-        let doublings =
-            if self.was_reached && self.prompt_attempts == 0 { self.attempts.saturating_sub(WRITES_MAX - 1).min(10) } else { 0 };
+        let doublings = if self.was_reached && self.prompt_attempts == 0 {
+            self.attempts.saturating_sub(WRITES_MAX - 1).min(10)
+        } else {
+            0
+        };
         (FORCE_RETRY_DELAY * (1 << doublings)).min(FORCE_RETRY_DELAY_MAX)
     }
 }
@@ -193,7 +254,9 @@ fn distance(value: &Value, safe: &Value) -> Option<f64> {
 }
 
 fn is_closer(new: &Value, old: &Value, safe: &Value) -> bool {
-    distance(new, safe).zip(distance(old, safe)).is_some_and(|(new, old)| new < old)
+    distance(new, safe)
+        .zip(distance(old, safe))
+        .is_some_and(|(new, old)| new < old)
 }
 
 fn is_long_ago(event: Option<Moment>, now: Moment) -> bool {
@@ -202,7 +265,10 @@ fn is_long_ago(event: Option<Moment>, now: Moment) -> bool {
 
 /// Returns the value of a good or uncertain sample. A bad sample only repeats an earlier value.
 pub(crate) fn shown_value(sample: &Sample) -> Option<&Value> {
-    sample.value.as_ref().filter(|_| !matches!(sample.quality, Quality::Bad(_)))
+    sample
+        .value
+        .as_ref()
+        .filter(|_| !matches!(sample.quality, Quality::Bad(_)))
 }
 
 #[cfg(test)]

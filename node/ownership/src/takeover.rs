@@ -1,19 +1,23 @@
-//! The takeover of a segment. Each device is read first, then its setpoints are reconciled, and then control is enabled.
+//! The takeover of a segment. Each device is read first, then its setpoints are reconciled, and
+//! then control is enabled.
 //!
 //! ```text
 //!  per device:  connecting --> claiming --> reading --> reconciling --> enabled
 //!                    \______________________^ (no fence to claim)   \__ every policy write has a result
 //! ```
 //!
-//! Devices do not wait for each other, so a dead device does not block control of the others. The takeover is reported once: when all
-//! devices are enabled, or after [`REPORT_AFTER`] with the devices that are enabled by then. If none is, that check is repeated at the same
-//! interval. A device that responds later is read and reconciled like the others, and the outcomes for its setpoints are reported.
+//! Devices do not wait for each other, so a dead device does not block control of the others. The
+//! takeover is reported once: when all devices are enabled, or after [`REPORT_AFTER`] with the
+//! devices that are enabled by then. If none is, that check is repeated at the same interval. A
+//! device that responds later is read and reconciled like the others, and the outcomes for its
+//! setpoints are reported.
 //!
-//! Stages may be skipped: a reading implies that the device was connected. A stage is never reverted, because a device that is lost after
-//! its first reading has still been read under this ownership.
+//! Stages may be skipped: a reading implies that the device was connected. A stage is never
+//! reverted, because a device that is lost after its first reading has still been read under this
+//! ownership.
 //!
-//! This module knows nothing of the lease; the code that executes a write checks it. The reported times come from the node's wall clock,
-//! and no decision depends on them.
+//! This module knows nothing of the lease; the code that executes a write checks it. The reported
+//! times come from the node's wall clock, and no decision depends on them.
 
 use crate::Moment;
 use crate::reconcile::Decision;
@@ -23,7 +27,8 @@ use labkeeper_model::{Name, TagPath, Timestamp, Value};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// How long the report waits for unresponsive devices. It allows for three attempts with the default timeout.
+/// How long the report waits for unresponsive devices. It allows for three attempts with the
+/// default timeout.
 pub const REPORT_AFTER: Duration = Duration::from_secs(3);
 
 /// The progress of one device in a takeover.
@@ -58,8 +63,8 @@ impl Stage {
 /// An action for the caller to execute.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// Write a value that a takeover policy requires, provided that the lease still permits writes. Pass the result to
-    /// [`Takeover::handle_written`].
+    /// Write a value that a takeover policy requires, provided that the lease still permits writes.
+    /// Pass the result to [`Takeover::handle_written`].
     Write {
         device: Name,
         tag: TagPath,
@@ -84,7 +89,8 @@ pub struct Takeover {
     connected: Option<Timestamp>,
     read: Option<Timestamp>,
     enabled: Option<Timestamp>,
-    /// The pending events. There are at most four per device, plus one per policy write. The caller drains them after each call.
+    /// The pending events. There are at most four per device, plus one per policy write. The caller
+    /// drains them after each call.
     events: VecDeque<Event>,
 }
 
@@ -98,15 +104,43 @@ struct Device {
 }
 
 impl Takeover {
-    /// Starts the takeover of a segment whose grant was applied on this node at `now`. It covers the devices that are controlled.
+    /// Starts the takeover of a segment whose grant was applied on this node at `now`. It covers
+    /// the devices that are controlled.
     #[must_use]
-    pub fn new(site: &SiteSpec, segment: &str, is_controlled: fn(&DeviceSpec) -> bool, at: Timestamp, now: Moment) -> Self {
-        let segment_devices = site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment && is_controlled(device));
-        let new_device = |needs_claim| Device { stage: Stage::Connecting, needs_claim, writing: BTreeMap::new(), settled: vec![] };
-        let devices =
-            segment_devices.map(|(name, device)| (name.clone(), new_device(device.fencing.level() == FencingLevel::F5))).collect();
+    pub fn new(
+        site: &SiteSpec,
+        segment: &str,
+        is_controlled: fn(&DeviceSpec) -> bool,
+        at: Timestamp,
+        now: Moment,
+    ) -> Self {
+        let segment_devices = site
+            .devices
+            .iter()
+            .filter(|(_, device)| device.segment.as_str() == segment && is_controlled(device));
+        let new_device = |needs_claim| Device {
+            stage: Stage::Connecting,
+            needs_claim,
+            writing: BTreeMap::new(),
+            settled: vec![],
+        };
+        let devices = segment_devices
+            .map(|(name, device)| {
+                (
+                    name.clone(),
+                    new_device(device.fencing.level() == FencingLevel::F5),
+                )
+            })
+            .collect();
         let report_at = Some(now.saturating_add(REPORT_AFTER));
-        let mut takeover = Self { devices, report_at, connected: None, read: None, enabled: None, events: VecDeque::new() };
+        let mut takeover = Self {
+            devices,
+            report_at,
+            connected: None,
+            read: None,
+            enabled: None,
+            events: VecDeque::new(),
+        };
         if takeover.devices.is_empty() {
             (takeover.connected, takeover.read, takeover.enabled) = (Some(at), Some(at), Some(at));
             takeover.report();
@@ -114,15 +148,23 @@ impl Takeover {
         takeover
     }
 
-    /// Changes to the devices of `next`, which is a new takeover for a new configuration. A device that `continues` keeps its stage, so its
-    /// takeover policy is not applied again. The takeover is still reported only once.
+    /// Changes to the devices of `next`, which is a new takeover for a new configuration. A device
+    /// that `continues` keeps its stage, so its takeover policy is not applied again. The takeover
+    /// is still reported only once.
     pub fn reconfigure(&mut self, mut next: Self, continues: impl Fn(&Name) -> bool) {
         self.devices.retain(|name, _| continues(name));
         next.devices.append(&mut self.devices);
         self.devices = next.devices;
-        (self.connected, self.read, self.enabled) =
-            (self.connected.or(next.connected), self.read.or(next.read), self.enabled.or(next.enabled));
-        if self.devices.values().all(|device| device.stage == Stage::Enabled) {
+        (self.connected, self.read, self.enabled) = (
+            self.connected.or(next.connected),
+            self.read.or(next.read),
+            self.enabled.or(next.enabled),
+        );
+        if self
+            .devices
+            .values()
+            .all(|device| device.stage == Stage::Enabled)
+        {
             self.report();
         }
     }
@@ -135,7 +177,9 @@ impl Takeover {
 
     /// Returns the stage of each device.
     pub fn stages(&self) -> impl Iterator<Item = (&Name, Stage)> {
-        self.devices.iter().map(|(name, device)| (name, device.stage))
+        self.devices
+            .iter()
+            .map(|(name, device)| (name, device.stage))
     }
 
     /// Returns whether a device's commands may be executed.
@@ -146,30 +190,60 @@ impl Takeover {
 
     /// Records that a device has been connected.
     pub fn handle_connected(&mut self, device: &Name, at: Timestamp) {
-        let Some(device) = self.devices.get_mut(device).filter(|device| device.stage == Stage::Connecting) else { return };
-        device.stage = if device.needs_claim { Stage::Claiming } else { Stage::Reading };
+        let Some(device) = self
+            .devices
+            .get_mut(device)
+            .filter(|device| device.stage == Stage::Connecting)
+        else {
+            return;
+        };
+        device.stage = if device.needs_claim {
+            Stage::Claiming
+        } else {
+            Stage::Reading
+        };
         self.connected.get_or_insert(at);
     }
 
     /// Records that a device's fence has accepted this ownership's epoch.
     pub fn handle_claimed(&mut self, device: &Name, at: Timestamp) {
         self.handle_connected(device, at);
-        if let Some(device) = self.devices.get_mut(device).filter(|device| device.stage == Stage::Claiming) {
+        if let Some(device) = self
+            .devices
+            .get_mut(device)
+            .filter(|device| device.stage == Stage::Claiming)
+        {
             device.stage = Stage::Reading;
         }
     }
 
-    /// Records the first complete reading of a device, with the decisions about its setpoints ([`crate::reconcile::reconcile_device`]).
-    pub fn handle_read(&mut self, device: &Name, decisions: Vec<(TagPath, Decision)>, at: Timestamp) {
+    /// Records the first complete reading of a device, with the decisions about its setpoints
+    /// ([`crate::reconcile::reconcile_device`]).
+    pub fn handle_read(
+        &mut self,
+        device: &Name,
+        decisions: Vec<(TagPath, Decision)>,
+        at: Timestamp,
+    ) {
         self.handle_claimed(device, at);
-        let Some(state) = self.devices.get_mut(device).filter(|device| device.stage == Stage::Reading) else { return };
+        let Some(state) = self
+            .devices
+            .get_mut(device)
+            .filter(|device| device.stage == Stage::Reading)
+        else {
+            return;
+        };
         state.stage = Stage::Reconciling;
         self.read = self.read.max(Some(at));
         for (tag, Decision { outcome, write }) in decisions {
             match write {
                 None => state.settled.push((tag, outcome)),
                 Some(value) => {
-                    self.events.push_back(Event::Write { device: device.clone(), tag: tag.clone(), value: value.clone() });
+                    self.events.push_back(Event::Write {
+                        device: device.clone(),
+                        tag: tag.clone(),
+                        value: value.clone(),
+                    });
                     state.writing.insert(tag, (outcome, value));
                 }
             }
@@ -177,13 +251,26 @@ impl Takeover {
         self.enable_if_settled(device, at);
     }
 
-    /// Records the result of a policy write. After a write that failed or may have failed, the device is assumed to still have the value
-    /// that was read. The setpoint is then reported as drifted, and later readings show the device's actual value.
-    pub fn handle_written(&mut self, device: &Name, tag: &TagPath, is_written: bool, at: Timestamp) {
-        let Some(state) = self.devices.get_mut(device) else { return };
-        let Some((outcome, value)) = state.writing.remove(tag) else { return };
+    /// Records the result of a policy write. After a write that failed or may have failed, the
+    /// device is assumed to still have the value that was read. The setpoint is then reported as
+    /// drifted, and later readings show the device's actual value.
+    pub fn handle_written(
+        &mut self,
+        device: &Name,
+        tag: &TagPath,
+        is_written: bool,
+        at: Timestamp,
+    ) {
+        let Some(state) = self.devices.get_mut(device) else {
+            return;
+        };
+        let Some((outcome, value)) = state.writing.remove(tag) else {
+            return;
+        };
         let outcome = match outcome.actual() {
-            Some(actual) if !is_written => ReconcileOutcome::Adopted { actual: actual.clone() },
+            Some(actual) if !is_written => ReconcileOutcome::Adopted {
+                actual: actual.clone(),
+            },
             // Only a safe value is written to a tag without a reading.
             None if is_written => ReconcileOutcome::DrivenSafe { actual: value },
             _ => outcome,
@@ -195,16 +282,24 @@ impl Takeover {
     /// Returns when [`Takeover::handle_timeout`] is next due, and why.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<(Moment, &'static str)> {
-        self.report_at.map(|at| (at, "report the takeover without the devices that do not respond"))
+        self.report_at.map(|at| {
+            (
+                at,
+                "report the takeover without the devices that do not respond",
+            )
+        })
     }
 
     /// Reports the takeover if [`REPORT_AFTER`] has passed and at least one device is enabled.
     pub fn handle_timeout(&mut self, now: Moment) {
-        let Some(at) = self.report_at.filter(|at| now >= *at) else { return };
+        let Some(at) = self.report_at.filter(|at| now >= *at) else {
+            return;
+        };
         if self.enabled.is_some() {
             self.report();
         } else {
-            // Check again after the same interval. A device that is enabled in the meantime is included then.
+            // Check again after the same interval. A device that is enabled in the meantime is
+            // included then.
             self.report_at = Some(at.max(now).saturating_add(REPORT_AFTER));
         }
     }
@@ -216,7 +311,9 @@ impl Takeover {
     }
 
     fn enable_if_settled(&mut self, name: &Name, at: Timestamp) {
-        let Some(device) = self.devices.get_mut(name) else { return };
+        let Some(device) = self.devices.get_mut(name) else {
+            return;
+        };
         if device.stage != Stage::Reconciling || !device.writing.is_empty() {
             return;
         }
@@ -226,22 +323,42 @@ impl Takeover {
         if !outcomes.is_empty() {
             self.events.push_back(Event::Reconciled(outcomes));
         }
-        self.events.push_back(Event::Enabled { device: name.clone() });
-        if self.devices.values().all(|device| device.stage == Stage::Enabled) {
+        self.events.push_back(Event::Enabled {
+            device: name.clone(),
+        });
+        if self
+            .devices
+            .values()
+            .all(|device| device.stage == Stage::Enabled)
+        {
             self.report();
         }
     }
 
     fn report(&mut self) {
-        let (Some(connected), Some(read), Some(enabled)) = (self.connected, self.read, self.enabled) else { return };
+        let (Some(connected), Some(read), Some(enabled)) =
+            (self.connected, self.read, self.enabled)
+        else {
+            return;
+        };
         if self.report_at.take().is_none() {
             return;
         }
         // A site has at most 100,000 tags, so it has at most that many devices.
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-        let reached = self.devices.values().filter(|device| device.stage == Stage::Enabled).count();
+        let reached = self
+            .devices
+            .values()
+            .filter(|device| device.stage == Stage::Enabled)
+            .count();
         let (devices_reached, devices) = (count(reached), count(self.devices.len()));
-        self.events.push_back(Event::Completed(TakeoverReport { connected, read, enabled, devices_reached, devices }));
+        self.events.push_back(Event::Completed(TakeoverReport {
+            connected,
+            read,
+            enabled,
+            devices_reached,
+            devices,
+        }));
     }
 }
 

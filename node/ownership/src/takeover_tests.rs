@@ -6,15 +6,37 @@ fn name(text: &str) -> Name {
 }
 
 fn device(fencing: Fencing) -> DeviceSpec {
-    DeviceSpec { segment: name("cryo"), address: "10.0.0.1:502".into(), fencing, ..DeviceSpec::default() }
+    DeviceSpec {
+        segment: name("cryo"),
+        address: "10.0.0.1:502".into(),
+        fencing,
+        ..DeviceSpec::default()
+    }
 }
 
-/// Returns a site whose segment `cryo` has two plain devices and one with a fence. A fourth device is in another segment.
+/// Returns a site whose segment `cryo` has two plain devices and one with a fence. A fourth device
+/// is in another segment.
 fn site() -> SiteSpec {
-    let fence = Fencing::DeviceToken { register: Register { table: Table::Holding, address: 100 } };
-    let elsewhere = DeviceSpec { segment: name("hall"), ..device(Fencing::LeaseOnly) };
-    let devices = [("a", device(Fencing::LeaseOnly)), ("b", device(Fencing::LeaseOnly)), ("plc", device(fence)), ("x", elsewhere)];
-    SiteSpec { devices: devices.map(|(device, spec)| (name(device), spec)).into(), ..SiteSpec::default() }
+    let fence = Fencing::DeviceToken {
+        register: Register {
+            table: Table::Holding,
+            address: 100,
+        },
+    };
+    let elsewhere = DeviceSpec {
+        segment: name("hall"),
+        ..device(Fencing::LeaseOnly)
+    };
+    let devices = [
+        ("a", device(Fencing::LeaseOnly)),
+        ("b", device(Fencing::LeaseOnly)),
+        ("plc", device(fence)),
+        ("x", elsewhere),
+    ];
+    SiteSpec {
+        devices: devices.map(|(device, spec)| (name(device), spec)).into(),
+        ..SiteSpec::default()
+    }
 }
 
 fn takeover() -> Takeover {
@@ -34,12 +56,20 @@ fn events(takeover: &mut Takeover) -> Vec<Event> {
 }
 
 fn enabled(device: &str) -> Event {
-    Event::Enabled { device: name(device) }
+    Event::Enabled {
+        device: name(device),
+    }
 }
 
 fn completed(times: [i64; 3], devices_reached: u32) -> Event {
     let [connected, read, enabled] = times.map(at);
-    Event::Completed(TakeoverReport { connected, read, enabled, devices_reached, devices: 3 })
+    Event::Completed(TakeoverReport {
+        connected,
+        read,
+        enabled,
+        devices_reached,
+        devices: 3,
+    })
 }
 
 fn path(tag: &str) -> TagPath {
@@ -49,8 +79,22 @@ fn path(tag: &str) -> TagPath {
 /// Returns two decisions: one writes 5 where the device has 9, and one writes nothing.
 fn decisions() -> Vec<(TagPath, Decision)> {
     let actual = Value::F64(9.0);
-    let driven = Decision { outcome: ReconcileOutcome::DrivenSafe { actual: actual.clone() }, write: Some(Value::F64(5.0)) };
-    vec![(path("cryo/a/power"), driven), (path("cryo/a/flow"), Decision { outcome: ReconcileOutcome::Adopted { actual }, write: None })]
+    let driven = Decision {
+        outcome: ReconcileOutcome::DrivenSafe {
+            actual: actual.clone(),
+        },
+        write: Some(Value::F64(5.0)),
+    };
+    vec![
+        (path("cryo/a/power"), driven),
+        (
+            path("cryo/a/flow"),
+            Decision {
+                outcome: ReconcileOutcome::Adopted { actual },
+                write: None,
+            },
+        ),
+    ]
 }
 
 #[test]
@@ -64,7 +108,10 @@ fn new_configuration_takes_over_only_the_restarted_devices() {
     };
     read_all(&mut running);
     running.reconfigure(takeover(), |device| device.as_str() != "b");
-    assert_eq!(["a", "b"].map(|device| running.is_enabled(device)), [true, false]);
+    assert_eq!(
+        ["a", "b"].map(|device| running.is_enabled(device)),
+        [true, false]
+    );
     assert_eq!(read_all(&mut running), [enabled("b")]);
 }
 
@@ -81,7 +128,10 @@ fn segment_is_taken_over_device_by_device_and_reported_once() {
     assert_eq!(takeover.stage("plc"), Some(Stage::Claiming));
     takeover.handle_claimed(&name("plc"), at(60));
     takeover.handle_read(&name("plc"), vec![], at(70));
-    assert_eq!(events(&mut takeover), [enabled("b"), enabled("plc"), completed([10, 70, 70], 3)]);
+    assert_eq!(
+        events(&mut takeover),
+        [enabled("b"), enabled("plc"), completed([10, 70, 70], 3)]
+    );
     assert_eq!(takeover.poll_timeout(), None);
     assert_eq!(takeover.stage("x"), None);
 }
@@ -90,14 +140,33 @@ fn segment_is_taken_over_device_by_device_and_reported_once() {
 fn control_waits_for_the_policy_writes() {
     let mut takeover = takeover();
     takeover.handle_read(&name("a"), decisions(), at(30));
-    let write = Event::Write { device: name("a"), tag: path("cryo/a/power"), value: Value::F64(5.0) };
+    let write = Event::Write {
+        device: name("a"),
+        tag: path("cryo/a/power"),
+        value: Value::F64(5.0),
+    };
     assert_eq!(events(&mut takeover), [write]);
-    assert_eq!((takeover.stage("a"), takeover.is_enabled("a")), (Some(Stage::Reconciling), false));
+    assert_eq!(
+        (takeover.stage("a"), takeover.is_enabled("a")),
+        (Some(Stage::Reconciling), false)
+    );
     takeover.handle_written(&name("a"), &path("cryo/a/power"), true, at(45));
-    let (adopted, driven) =
-        (ReconcileOutcome::Adopted { actual: Value::F64(9.0) }, ReconcileOutcome::DrivenSafe { actual: Value::F64(9.0) });
-    let outcomes = vec![(path("cryo/a/flow"), adopted), (path("cryo/a/power"), driven)];
-    assert_eq!(events(&mut takeover), [Event::Reconciled(outcomes), enabled("a")]);
+    let (adopted, driven) = (
+        ReconcileOutcome::Adopted {
+            actual: Value::F64(9.0),
+        },
+        ReconcileOutcome::DrivenSafe {
+            actual: Value::F64(9.0),
+        },
+    );
+    let outcomes = vec![
+        (path("cryo/a/flow"), adopted),
+        (path("cryo/a/power"), driven),
+    ];
+    assert_eq!(
+        events(&mut takeover),
+        [Event::Reconciled(outcomes), enabled("a")]
+    );
     assert!(takeover.is_enabled("a"));
 }
 
@@ -107,9 +176,17 @@ fn failed_policy_write_is_reported_as_adopted() {
     takeover.handle_read(&name("a"), decisions(), at(30));
     let _ = events(&mut takeover);
     takeover.handle_written(&name("a"), &path("cryo/a/power"), false, at(45));
-    let adopted = || ReconcileOutcome::Adopted { actual: Value::F64(9.0) };
-    let outcomes = vec![(path("cryo/a/flow"), adopted()), (path("cryo/a/power"), adopted())];
-    assert_eq!(events(&mut takeover), [Event::Reconciled(outcomes), enabled("a")]);
+    let adopted = || ReconcileOutcome::Adopted {
+        actual: Value::F64(9.0),
+    };
+    let outcomes = vec![
+        (path("cryo/a/flow"), adopted()),
+        (path("cryo/a/power"), adopted()),
+    ];
+    assert_eq!(
+        events(&mut takeover),
+        [Event::Reconciled(outcomes), enabled("a")]
+    );
 }
 
 #[test]
@@ -118,14 +195,20 @@ fn dead_device_does_not_block_others_and_is_missing_in_the_report() {
     takeover.handle_read(&name("a"), vec![], at(30));
     takeover.handle_read(&name("b"), vec![], at(40));
     assert_eq!(events(&mut takeover), [enabled("a"), enabled("b")]);
-    let Some((due, _)) = takeover.poll_timeout() else { panic!("the takeover must wait for the third device") };
+    let Some((due, _)) = takeover.poll_timeout() else {
+        panic!("the takeover must wait for the third device")
+    };
     assert_eq!(due, after(REPORT_AFTER));
     takeover.handle_timeout(Moment(due.0 - 1));
     assert_eq!(events(&mut takeover), []);
     takeover.handle_timeout(due);
     assert_eq!(events(&mut takeover), [completed([30, 40, 40], 2)]);
     takeover.handle_read(&name("plc"), vec![], at(9_000));
-    assert_eq!(events(&mut takeover), [enabled("plc")], "a late device must be enabled without a second takeover report");
+    assert_eq!(
+        events(&mut takeover),
+        [enabled("plc")],
+        "a late device must be enabled without a second takeover report"
+    );
 }
 
 #[test]
@@ -134,9 +217,14 @@ fn takeover_is_reported_only_after_some_device_responds() {
     takeover.handle_timeout(after(REPORT_AFTER));
     assert_eq!(events(&mut takeover), []);
     takeover.handle_read(&name("b"), vec![], at(4_000));
-    let Some((due, _)) = takeover.poll_timeout() else { panic!("the takeover must check again") };
+    let Some((due, _)) = takeover.poll_timeout() else {
+        panic!("the takeover must check again")
+    };
     takeover.handle_timeout(due);
-    assert_eq!(events(&mut takeover), [enabled("b"), completed([4_000, 4_000, 4_000], 1)]);
+    assert_eq!(
+        events(&mut takeover),
+        [enabled("b"), completed([4_000, 4_000, 4_000], 1)]
+    );
 }
 
 #[test]
@@ -154,6 +242,12 @@ fn stages_are_never_reverted_or_repeated() {
 #[test]
 fn a_segment_without_devices_is_taken_over_at_once() {
     let mut empty = Takeover::new(&site(), "attic", |_| true, at(7), Moment(0));
-    let report = TakeoverReport { connected: at(7), read: at(7), enabled: at(7), devices_reached: 0, devices: 0 };
+    let report = TakeoverReport {
+        connected: at(7),
+        read: at(7),
+        enabled: at(7),
+        devices_reached: 0,
+        devices: 0,
+    };
     assert_eq!(events(&mut empty), [Event::Completed(report)]);
 }

@@ -4,7 +4,8 @@
 //! async fn name(services: &Services, request: v1::NameRequest) -> Result<v1::NameResponse, ApiError>
 //! ```
 //!
-//! - In place of `Services`, it may take only the part that it needs: `Proposals`, `Cluster` or `Tags`.
+//! - In place of `Services`, it may take only the part that it needs: `Proposals`, `Cluster` or
+//!   `Tags`.
 //! - It may take a `tonic::Request` with the message, if it needs the headers or the connection.
 //! - Its error may be a `tonic::Status`, for example to pass on another node's error.
 //! - For a streaming call, it returns a stream of results.
@@ -14,12 +15,17 @@ use labkeeper_api::services::Services;
 use std::sync::Arc;
 use tonic::Status;
 
-/// A handler of the request `R`. `Types` has the other types of its signature, which the compiler infers.
+/// A handler of the request `R`. `Types` has the other types of its signature, which the compiler
+/// infers.
 pub(crate) trait Handler<R, Types>: Copy + Send + Sync + 'static {
     type Response: Send + 'static;
     type Error: Into<Status> + Into<ApiError> + 'static;
 
-    fn handle(self, services: Arc<Services>, request: R) -> impl Future<Output = Result<Self::Response, Self::Error>> + Send + 'static;
+    fn handle(
+        self,
+        services: Arc<Services>,
+        request: R,
+    ) -> impl Future<Output = Result<Self::Response, Self::Error>> + Send + 'static;
 }
 
 impl<F, Part, R, T, E> Handler<R, (Part, T, E)> for F
@@ -39,14 +45,17 @@ where
     }
 }
 
-/// An `async fn` with two arguments whose future is `Send`. The standard `AsyncFn` cannot state that bound.
+/// An `async fn` with two arguments whose future is `Send`. The standard `AsyncFn` cannot state
+/// that bound.
 pub(crate) trait SendAsyncFn<A, B, Output> {
     type Future: Future<Output = Output> + Send;
 
     fn start(self, first: A, second: B) -> Self::Future;
 }
 
-impl<F: FnOnce(A, B) -> Fut, A, B, Fut: Future<Output = Output> + Send, Output> SendAsyncFn<A, B, Output> for F {
+impl<F: FnOnce(A, B) -> Fut, A, B, Fut: Future<Output = Output> + Send, Output>
+    SendAsyncFn<A, B, Output> for F
+{
     type Future = Fut;
 
     fn start(self, first: A, second: B) -> Fut {

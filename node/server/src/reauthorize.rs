@@ -19,7 +19,13 @@ pub(crate) struct ReauthorizingBody<B: Body> {
 
 impl<B: Body> ReauthorizingBody<B> {
     pub(crate) fn new(body: B, authorized: AuthorizedCall, abort: AbortFn<B::Error>) -> Self {
-        Self { open: Some((body, Box::pin(async move { authorized.wait_until_denied().await }))), abort }
+        Self {
+            open: Some((
+                body,
+                Box::pin(async move { authorized.wait_until_denied().await }),
+            )),
+            abort,
+        }
     }
 }
 
@@ -27,14 +33,23 @@ impl<B: Body<Data = Bytes> + Unpin> Body for ReauthorizingBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        let Some((body, denied)) = &mut self.open else { return Poll::Ready(None) };
-        let Poll::Ready(error) = denied.as_mut().poll(cx) else { return Pin::new(body).poll_frame(cx) };
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        let Some((body, denied)) = &mut self.open else {
+            return Poll::Ready(None);
+        };
+        let Poll::Ready(error) = denied.as_mut().poll(cx) else {
+            return Pin::new(body).poll_frame(cx);
+        };
         self.open = None;
         Poll::Ready(Some((self.abort)(error)))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.open.as_ref().is_none_or(|(body, _)| body.is_end_stream())
+        self.open
+            .as_ref()
+            .is_none_or(|(body, _)| body.is_end_stream())
     }
 }

@@ -17,7 +17,12 @@ use std::sync::LazyLock;
 use tonic::Status;
 
 /// The rows, in the order of `Call`.
-static ROWS: LazyLock<Vec<Rpc>> = LazyLock::new(|| Call::ALL.iter().map(|call| crate::table::row(*call)).collect());
+static ROWS: LazyLock<Vec<Rpc>> = LazyLock::new(|| {
+    Call::ALL
+        .iter()
+        .map(|call| crate::table::row(*call))
+        .collect()
+});
 
 /// Who may make a call.
 pub(crate) struct Needs {
@@ -37,7 +42,9 @@ pub(crate) struct Rpc {
 
 /// Returns the access rules of a call.
 pub(crate) fn policy(call: Call) -> CallPolicy {
-    let Rpc { needs, is_large, .. } = Rpc::of(call);
+    let Rpc {
+        needs, is_large, ..
+    } = Rpc::of(call);
     CallPolicy {
         name: call.name(),
         requirement: needs.requirement.clone(),
@@ -47,11 +54,13 @@ pub(crate) fn policy(call: Call) -> CallPolicy {
     }
 }
 
-/// What the table says about a call. Tests compare it with the `.proto` files, and write `proto/rights.json` from it.
+/// What the table says about a call. Tests compare it with the `.proto` files, and write
+/// `proto/rights.json` from it.
 #[derive(Debug)]
 pub struct Description {
     pub requirement: AccessRequirement,
-    /// The types of the request and the response, and whether the responses are a stream. `None` for a call between nodes.
+    /// The types of the request and the response, and whether the responses are a stream. `None`
+    /// for a call between nodes.
     pub signature: Option<(&'static str, &'static str, bool)>,
     /// The HTTP routes, such as `GET /api/v1/tags`.
     pub routes: Vec<String>,
@@ -60,11 +69,19 @@ pub struct Description {
 /// Returns the row of a call without its handlers.
 #[must_use]
 pub fn describe(call: Call) -> Description {
-    let Rpc { needs, method, routes, .. } = Rpc::of(call);
+    let Rpc {
+        needs,
+        method,
+        routes,
+        ..
+    } = Rpc::of(call);
     Description {
         requirement: needs.requirement.clone(),
         signature: method.as_ref().map(|method| method.signature),
-        routes: routes.iter().map(|route| format!("{} {}", route.method, route.path)).collect(),
+        routes: routes
+            .iter()
+            .map(|route| format!("{} {}", route.method, route.path))
+            .collect(),
     }
 }
 
@@ -76,7 +93,11 @@ where
     Types: 'static,
     M: Message + Default + 'static,
 {
-    Unary { rpc: Rpc::new(needs, Method::unary(handler)), handler, types: PhantomData }
+    Unary {
+        rpc: Rpc::new(needs, Method::unary(handler)),
+        handler,
+        types: PhantomData,
+    }
 }
 
 /// Returns the row of a call with a stream of responses.
@@ -92,9 +113,18 @@ where
     Rpc::new(needs, Method::stream(handler))
 }
 
-/// Returns the row of a call that only nodes may make. They are authenticated by their certificates.
+/// Returns the row of a call that only nodes may make. They are authenticated by their
+/// certificates.
 pub(crate) fn between_nodes() -> Rpc {
-    Rpc { needs: Needs { requirement: AccessRequirement::Node, is_always_enforced: true }, is_large: false, method: None, routes: vec![] }
+    Rpc {
+        needs: Needs {
+            requirement: AccessRequirement::Node,
+            is_always_enforced: true,
+        },
+        is_large: false,
+        method: None,
+        routes: vec![],
+    }
 }
 
 impl Rpc {
@@ -104,26 +134,48 @@ impl Rpc {
 
     /// Returns the row of a call whose gRPC method is written by hand.
     pub(crate) fn new(needs: Needs, method: Method) -> Self {
-        Self { needs, is_large: false, method: Some(method), routes: vec![] }
+        Self {
+            needs,
+            is_large: false,
+            method: Some(method),
+            routes: vec![],
+        }
     }
 
-    /// Exempts the call from the usual limit on the size of an authenticated request. Its service must have a limit of its own.
+    /// Exempts the call from the usual limit on the size of an authenticated request. Its service
+    /// must have a limit of its own.
     pub(crate) fn large(self) -> Self {
-        Self { is_large: true, ..self }
+        Self {
+            is_large: true,
+            ..self
+        }
     }
 
     /// Adds a `GET` route that has an axum handler of its own.
-    pub(crate) fn custom_get<T: 'static>(self, path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Self {
+    pub(crate) fn custom_get<T: 'static>(
+        self,
+        path: &'static str,
+        handler: impl HttpHandler<T, HttpState>,
+    ) -> Self {
         self.with(Route::get(path, handler))
     }
 
     /// Adds a `POST` route that has an axum handler of its own.
-    pub(crate) fn custom_post<T: 'static>(self, path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Self {
+    pub(crate) fn custom_post<T: 'static>(
+        self,
+        path: &'static str,
+        handler: impl HttpHandler<T, HttpState>,
+    ) -> Self {
         self.with(Route::post(path, handler))
     }
 
-    /// Adds a WebSocket route. The socket must authorize itself, because its token arrives in its first message.
-    pub(crate) fn socket<T: 'static>(self, path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Self {
+    /// Adds a WebSocket route. The socket must authorize itself, because its token arrives in its
+    /// first message.
+    pub(crate) fn socket<T: 'static>(
+        self,
+        path: &'static str,
+        handler: impl HttpHandler<T, HttpState>,
+    ) -> Self {
         self.with(Route::socket(path, handler))
     }
 
@@ -140,14 +192,17 @@ pub(crate) struct Unary<H, R, Types> {
     types: PhantomData<(R, Types)>,
 }
 
-impl<H: Handler<R, Types, Response: Serialize>, R: Send + 'static, Types: 'static> Unary<H, R, Types> {
+impl<H: Handler<R, Types, Response: Serialize>, R: Send + 'static, Types: 'static>
+    Unary<H, R, Types>
+{
     /// Adds a `GET` route to the handler. `read` builds the request message from an axum extractor.
     pub(crate) fn get<X, Via>(self, path: &'static str, read: fn(X) -> Result<R, ApiError>) -> Rpc
     where
         X: FromRequest<HttpState, Via> + Send + 'static,
         Via: 'static,
     {
-        self.rpc.with(Route::get(path, json_handler(self.handler, read)))
+        self.rpc
+            .with(Route::get(path, json_handler(self.handler, read)))
     }
 
     /// Like [`Self::get`], for `POST`.
@@ -156,11 +211,16 @@ impl<H: Handler<R, Types, Response: Serialize>, R: Send + 'static, Types: 'stati
         X: FromRequest<HttpState, Via> + Send + 'static,
         Via: 'static,
     {
-        self.rpc.with(Route::post(path, json_handler(self.handler, read)))
+        self.rpc
+            .with(Route::post(path, json_handler(self.handler, read)))
     }
 
     /// See [`Rpc::custom_get`].
-    pub(crate) fn custom_get<T: 'static>(self, path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Rpc {
+    pub(crate) fn custom_get<T: 'static>(
+        self,
+        path: &'static str,
+        handler: impl HttpHandler<T, HttpState>,
+    ) -> Rpc {
         self.rpc.custom_get(path, handler)
     }
 

@@ -1,16 +1,18 @@
-//! The table of all calls. Each row has the call's permission, its handler and its HTTP route. The gRPC server, the HTTP router,
-//! `proto/rights.json` and the API reference follow from it.
+//! The table of all calls. Each row has the call's permission, its handler and its HTTP route. The
+//! gRPC server, the HTTP router, `proto/rights.json` and the API reference follow from it.
 //!
 //! ```text
 //! AddNote => unary(ACKNOWLEDGE, logbook::add).post("/api/v1/logbook/add", body),
 //! call       kind  permission   handler       route                       how the route reads the request (http/request.rs)
 //! ```
 //!
-//! `Call` is generated from the `.proto` files, so a call without a row does not compile. `handler.rs` describes handlers, and `rpc.rs` the
-//! functions that build a row.
+//! `Call` is generated from the `.proto` files, so a call without a row does not compile.
+//! `handler.rs` describes handlers, and `rpc.rs` the functions that build a row.
 
 use crate::grpc::{pre_encoded, streams};
-use crate::http::request::{body, large_body, no_query, optional_body, query, site_body, with_headers};
+use crate::http::request::{
+    body, large_body, no_query, optional_body, query, site_body, with_headers,
+};
 use crate::http::{self, health, lite, live, queries, view};
 use crate::rpc::{Needs, Rpc, between_nodes, stream, unary};
 use labkeeper_api::auth::AccessRequirement;
@@ -19,8 +21,9 @@ use labkeeper_api::presets::{self, capture, compare, restores};
 use labkeeper_api::run_data::{download, read, write};
 use labkeeper_api::tags::Tags;
 use labkeeper_api::{
-    access, alarms, arrays, audit, cluster, commands, control, device, drain, driver_hosts, explore, interlocks, keys, logbook, measure,
-    metrics, notifications, oidc, operate, outage, recovery, run_records, runs, set_and_measure, site, site_edit, site_text, site_time,
+    access, alarms, arrays, audit, cluster, commands, control, device, drain, driver_hosts,
+    explore, interlocks, keys, logbook, measure, metrics, notifications, oidc, operate, outage,
+    recovery, run_records, runs, set_and_measure, site, site_edit, site_text, site_time,
     tree_routing, voters,
 };
 use labkeeper_model::access::{AccessTarget, Permission};
@@ -31,25 +34,49 @@ const PUBLIC: Needs = needs(AccessRequirement::Public);
 /// Any authenticated client may call. The call concerns the caller's own account.
 const USER: Needs = needs(AccessRequirement::Authenticated);
 
-// The caller needs the permission somewhere in the site. The state machine checks the exact target of an operation, once before it is
-// proposed and again when it is committed.
-const VIEW: Needs = needs(AccessRequirement::Permission(Permission::View, AccessTarget::Anywhere));
-const ACKNOWLEDGE: Needs = needs(AccessRequirement::Permission(Permission::Acknowledge, AccessTarget::Anywhere));
-const OPERATE: Needs = needs(AccessRequirement::Permission(Permission::Operate, AccessTarget::Anywhere));
-const CONFIGURE: Needs = needs(AccessRequirement::Permission(Permission::Configure, AccessTarget::Anywhere));
+// The caller needs the permission somewhere in the site. The state machine checks the exact target
+// of an operation, once before it is proposed and again when it is committed.
+const VIEW: Needs = needs(AccessRequirement::Permission(
+    Permission::View,
+    AccessTarget::Anywhere,
+));
+const ACKNOWLEDGE: Needs = needs(AccessRequirement::Permission(
+    Permission::Acknowledge,
+    AccessTarget::Anywhere,
+));
+const OPERATE: Needs = needs(AccessRequirement::Permission(
+    Permission::Operate,
+    AccessTarget::Anywhere,
+));
+const CONFIGURE: Needs = needs(AccessRequirement::Permission(
+    Permission::Configure,
+    AccessTarget::Anywhere,
+));
 
 // The caller needs the permission on the whole site.
-const CONFIGURE_SITE: Needs = needs(AccessRequirement::Permission(Permission::Configure, AccessTarget::Site));
-const ADMIN: Needs = needs(AccessRequirement::Permission(Permission::Admin, AccessTarget::Site));
+const CONFIGURE_SITE: Needs = needs(AccessRequirement::Permission(
+    Permission::Configure,
+    AccessTarget::Site,
+));
+const ADMIN: Needs = needs(AccessRequirement::Permission(
+    Permission::Admin,
+    AccessTarget::Site,
+));
 
 const fn needs(requirement: AccessRequirement) -> Needs {
-    Needs { requirement, is_always_enforced: false }
+    Needs {
+        requirement,
+        is_always_enforced: false,
+    }
 }
 
-/// Enforces a requirement also on a site without authentication. Otherwise any client could create a credential that stays valid after
-/// authentication is turned on.
+/// Enforces a requirement also on a site without authentication. Otherwise any client could create
+/// a credential that stays valid after authentication is turned on.
 fn always(needs: Needs) -> Needs {
-    Needs { is_always_enforced: true, ..needs }
+    Needs {
+        is_always_enforced: true,
+        ..needs
+    }
 }
 
 #[rustfmt::skip]
@@ -240,7 +267,8 @@ pub(crate) fn row(call: Call) -> Rpc {
         ApproveBrowserLogin => unary(always(USER),   oidc::program::approve).post("/api/v1/access/approve", body),
         PollBrowserLogin    => unary(always(PUBLIC), oidc::program::poll)  .grpc_only(),
 
-        // Keys. A node without a site has no users, so the first two calls require admin.sock or a code instead.
+        // Keys. A node without a site has no users, so the first two calls require admin.sock or a
+        // code instead.
         InitClosed => unary(PUBLIC,         keys::init_closed) .grpc_only(),
         JoinByCode => stream(PUBLIC,        keys::join_by_code),
         Invite     => unary(always(ADMIN),  keys::invite)      .grpc_only(),

@@ -1,4 +1,5 @@
-//! Decides on the alarms about the audit archive, and when its budget may delete entries. Does no I/O, and takes the time as an argument.
+//! Decides on the alarms about the audit archive, and when its budget may delete entries. Does no
+//! I/O, and takes the time as an argument.
 
 use labkeeper_audit::Numbers;
 use labkeeper_machine::{FeatureLevel, Machine};
@@ -9,13 +10,15 @@ const FAULT: &str = "audit-archive";
 const BUDGET: &str = "audit-budget";
 /// The start of the budget alarm's text.
 const BUDGET_TEXT: &str = "the audit archive uses";
-/// The budget alarm is raised at this use, as the history's is. A fifth of the default budget holds four million entries.
+/// The budget alarm is raised at this use, as the history's is. A fifth of the default budget holds
+/// four million entries.
 const RAISE_PERCENT: u64 = 80;
 /// It ends below this use, so that a file that expires does not toggle it.
 const CLEAR_PERCENT: u64 = 75;
 /// How long a gap may last without an alarm. The other nodes are asked five times meanwhile.
 const GAP_DELAY: Duration = Duration::from_secs(30);
-/// How long a node that starts above its budget deletes nothing. It is the time for an administrator to correct a mistyped budget.
+/// How long a node that starts above its budget deletes nothing. It is the time for an
+/// administrator to correct a mistyped budget.
 const BUDGET_DELAY: Duration = Duration::from_secs(3_600);
 
 /// Whether an alarm is active, and its text. `None` leaves the alarm as it is.
@@ -30,9 +33,17 @@ pub struct AuditFindings {
 
 impl AuditFindings {
     /// Adds the findings to a node's other reports.
-    pub(crate) fn add_to(self, reports: &mut Vec<(AlarmId, bool, String)>, level: FeatureLevel, node: &Name) {
+    pub(crate) fn add_to(
+        self,
+        reports: &mut Vec<(AlarmId, bool, String)>,
+        level: FeatureLevel,
+        node: &Name,
+    ) {
         for (kind, finding) in [(BUDGET, self.budget), (FAULT, self.fault)] {
-            let (Some(alarm), Some((is_active, text))) = (alarm_id(kind, level, node), finding) else { continue };
+            let (Some(alarm), Some((is_active, text))) = (alarm_id(kind, level, node), finding)
+            else {
+                continue;
+            };
             if is_active || level >= FeatureLevel::Four {
                 reports.push((alarm, is_active, text));
             }
@@ -40,20 +51,37 @@ impl AuditFindings {
     }
 }
 
-/// Older versions do not know the archive's alarms, so the disk alarm carries their texts below feature level 4.
+/// Older versions do not know the archive's alarms, so the disk alarm carries their texts below
+/// feature level 4.
 fn alarm_id(kind: &str, level: FeatureLevel, node: &Name) -> Option<AlarmId> {
-    Some(AlarmId::system(&Name::new(if level >= FeatureLevel::Four { kind } else { "disk" }).ok()?, node))
+    Some(AlarmId::system(
+        &Name::new(if level >= FeatureLevel::Four {
+            kind
+        } else {
+            "disk"
+        })
+        .ok()?,
+        node,
+    ))
 }
 
 /// Checks whether the site has committed the node's budget alarm.
 pub(super) fn is_budget_announced(machine: &Machine, node: &Name) -> bool {
-    let Some(id) = alarm_id(BUDGET, machine.feature_level(), node) else { return false };
-    machine.alarm(&id).is_some_and(|alarm| alarm.reported().active.is_some() && alarm.text.contains(BUDGET_TEXT))
+    let Some(id) = alarm_id(BUDGET, machine.feature_level(), node) else {
+        return false;
+    };
+    machine
+        .alarm(&id)
+        .is_some_and(|alarm| alarm.reported().active.is_some() && alarm.text.contains(BUDGET_TEXT))
 }
 
 pub(super) fn check_budget(bytes: u64, bytes_max: u64, previous: &Finding) -> Finding {
     let percent = bytes.saturating_mul(100) / bytes_max.max(1);
-    let threshold = if matches!(previous, Some((true, _))) { CLEAR_PERCENT } else { RAISE_PERCENT };
+    let threshold = if matches!(previous, Some((true, _))) {
+        CLEAR_PERCENT
+    } else {
+        RAISE_PERCENT
+    };
     let text = format!(
         "{BUDGET_TEXT} {percent} % of its budget; above 100 %, its oldest entries are deleted: raise `disk` under [audit] in node.toml"
     );
@@ -71,7 +99,8 @@ impl BudgetGuard {
     pub(super) fn may_delete(&mut self, fits: bool, is_announced: bool, now: Duration) -> bool {
         self.has_fitted |= fits;
         self.announced_at = is_announced.then_some(self.announced_at.unwrap_or(now));
-        self.announced_at.is_some_and(|since| self.has_fitted || now >= since + BUDGET_DELAY)
+        self.announced_at
+            .is_some_and(|since| self.has_fitted || now >= since + BUDGET_DELAY)
     }
 }
 
@@ -88,7 +117,9 @@ impl GapWatch {
             return Some((false, String::new()));
         };
         let (first, last) = (gap.start(), gap.end());
-        let text = format!("the audit archive lacks entries {first} to {last}: start a node that has them, or import a backup's archive");
+        let text = format!(
+            "the audit archive lacks entries {first} to {last}: start a node that has them, or import a backup's archive"
+        );
         (now >= *self.since.get_or_insert(now) + GAP_DELAY).then_some((true, text))
     }
 }
@@ -100,8 +131,16 @@ mod tests {
     #[test]
     fn budget_deletes_nothing_before_its_alarm() {
         let raised = check_budget(80, 100, &None);
-        let findings = [check_budget(79, 100, &None), raised.clone(), check_budget(79, 100, &raised), check_budget(74, 100, &raised)];
-        assert_eq!(findings.map(|finding| finding.unwrap().0), [false, true, true, false]);
+        let findings = [
+            check_budget(79, 100, &None),
+            raised.clone(),
+            check_budget(79, 100, &raised),
+            check_budget(74, 100, &raised),
+        ];
+        assert_eq!(
+            findings.map(|finding| finding.unwrap().0),
+            [false, true, true, false]
+        );
         let mut guard = BudgetGuard::default();
         assert!(!guard.may_delete(true, false, Duration::ZERO));
         assert!(!guard.may_delete(false, false, BUDGET_DELAY));
@@ -120,7 +159,11 @@ mod tests {
         let mut watch = GapWatch::default();
         let gaps = [1..=5, 11..=20];
         assert_eq!(watch.handle(&gaps, Duration::ZERO), None);
-        assert!(watch.handle(&gaps, GAP_DELAY).is_some_and(|(is_active, text)| is_active && text.contains("11 to 20")));
+        assert!(
+            watch
+                .handle(&gaps, GAP_DELAY)
+                .is_some_and(|(is_active, text)| is_active && text.contains("11 to 20"))
+        );
         assert_eq!(watch.handle(&[], GAP_DELAY), Some((false, String::new())));
         assert_eq!(watch.handle(&gaps, GAP_DELAY * 2), None);
     }
@@ -129,9 +172,21 @@ mod tests {
     fn disk_alarm_carries_the_findings_below_level_4() {
         let node = Name::new("a").unwrap();
         let active_at = |level| {
-            let mut reports = vec![(AlarmId::system(&Name::new("disk").unwrap(), &node), false, String::new())];
-            AuditFindings { fault: Some((false, String::new())), budget: check_budget(90, 100, &None) }.add_to(&mut reports, level, &node);
-            reports.into_iter().filter(|report| report.1).map(|report| report.0.to_string()).collect::<Vec<_>>()
+            let mut reports = vec![(
+                AlarmId::system(&Name::new("disk").unwrap(), &node),
+                false,
+                String::new(),
+            )];
+            AuditFindings {
+                fault: Some((false, String::new())),
+                budget: check_budget(90, 100, &None),
+            }
+            .add_to(&mut reports, level, &node);
+            reports
+                .into_iter()
+                .filter(|report| report.1)
+                .map(|report| report.0.to_string())
+                .collect::<Vec<_>>()
         };
         assert_eq!(active_at(FeatureLevel::Three), ["system/disk/a"]);
         assert_eq!(active_at(FeatureLevel::Four), ["system/audit-budget/a"]);

@@ -1,4 +1,5 @@
-//! Maintains the node's audit archive: writes the queued entries, checks the files, and deletes the oldest ones.
+//! Maintains the node's audit archive: writes the queued entries, checks the files, and deletes the
+//! oldest ones.
 
 pub(crate) mod alarms;
 mod repair;
@@ -19,7 +20,8 @@ use tokio::time::sleep;
 
 /// The pause between two rounds. The fastest sweep queues about four files meanwhile.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The pause between the checks of two files. A full archive of the default size is checked in three days.
+/// The pause between the checks of two files. A full archive of the default size is checked in
+/// three days.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maintains the archive until the task is cancelled.
@@ -47,9 +49,15 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Returns the number of the newest entry that has left the replicated state, or 0 if there is none.
+/// Returns the number of the newest entry that has left the replicated state, or 0 if there is
+/// none.
 fn last_evicted(cluster: &Cluster) -> u64 {
-    cluster.read(|machine| machine.audit().next().map_or(0, |entry| entry.number.saturating_sub(1)))
+    cluster.read(|machine| {
+        machine
+            .audit()
+            .next()
+            .map_or(0, |entry| entry.number.saturating_sub(1))
+    })
 }
 
 struct Upkeep {
@@ -94,23 +102,51 @@ impl Upkeep {
         archive.save_first_entry()?;
         self.check_next_file(&store)?;
         let index = store.index();
-        let from = index.expected_from().unwrap_or(u64::MAX).max(self.config.audit.accept_gaps_before);
-        Ok(self.gaps.handle(&index.missing(from, evicted), self.started.elapsed()))
+        let from = index
+            .expected_from()
+            .unwrap_or(u64::MAX)
+            .max(self.config.audit.accept_gaps_before);
+        Ok(self
+            .gaps
+            .handle(&index.missing(from, evicted), self.started.elapsed()))
     }
 
     fn delete_oldest(&mut self, store: &Store, evicted: u64) -> io::Result<()> {
         let (index, config) = (store.index(), self.config.audit);
-        self.findings.send_modify(|findings| findings.budget = alarms::check_budget(index.bytes(), config.disk, &findings.budget));
-        // Age is counted from the oldest entry of the state. A wrong date then deletes nothing until it has lasted for 10,000 entries.
-        let now = self.cluster.read(|machine| machine.audit().next().map_or(machine.time(), |entry| entry.time.min(machine.time())));
-        let mut start = index.start_for_age(now.as_millis().saturating_sub(i64::try_from(config.keep.as_millis()).unwrap_or(i64::MAX)));
-        let is_announced = self.cluster.read(|machine| alarms::is_budget_announced(machine, &self.config.name));
-        if self.budget.may_delete(index.bytes() <= config.disk, is_announced, self.started.elapsed()) {
+        self.findings.send_modify(|findings| {
+            findings.budget = alarms::check_budget(index.bytes(), config.disk, &findings.budget)
+        });
+        // Age is counted from the oldest entry of the state. A wrong date then deletes nothing
+        // until it has lasted for 10,000 entries.
+        let now = self.cluster.read(|machine| {
+            machine
+                .audit()
+                .next()
+                .map_or(machine.time(), |entry| entry.time.min(machine.time()))
+        });
+        let mut start = index.start_for_age(
+            now.as_millis()
+                .saturating_sub(i64::try_from(config.keep.as_millis()).unwrap_or(i64::MAX)),
+        );
+        let is_announced = self
+            .cluster
+            .read(|machine| alarms::is_budget_announced(machine, &self.config.name));
+        if self.budget.may_delete(
+            index.bytes() <= config.disk,
+            is_announced,
+            self.started.elapsed(),
+        ) {
             start = start.max(index.start_for_budget(config.disk));
         }
-        start = if evicted < BLOCK_ENTRIES { 0 } else { start.min(evicted - evicted % BLOCK_ENTRIES + 1) };
+        start = if evicted < BLOCK_ENTRIES {
+            0
+        } else {
+            start.min(evicted - evicted % BLOCK_ENTRIES + 1)
+        };
         if start > index.start() {
-            tracing::info!("deleting the audit entries before number {start}, because of `keep` or `disk` under [audit]");
+            tracing::info!(
+                "deleting the audit entries before number {start}, because of `keep` or `disk` under [audit]"
+            );
         }
         store.delete_before(start)
     }

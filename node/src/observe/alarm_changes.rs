@@ -1,28 +1,37 @@
 //! Compares a node's findings with its committed alarms. Does no I/O.
 //!
-//! Below feature level 4, several causes share the disk alarm. The text of an active alarm cannot change, so a new cause raises it again.
+//! Below feature level 4, several causes share the disk alarm. The text of an active alarm cannot
+//! change, so a new cause raises it again.
 
 use labkeeper_machine::text::MESSAGE_LEN_MAX;
 use labkeeper_model::AlarmId;
 use std::collections::BTreeMap;
 
 const SEPARATOR: &str = "; ";
-/// The length of the start of a text that identifies its cause. It ends before any path or error message.
+/// The length of the start of a text that identifies its cause. It ends before any path or error
+/// message.
 const CAUSE_CHARS: usize = 20;
 
 /// An alarm, whether it is active, and its text.
 type Report = (AlarmId, bool, String);
 
 /// Returns the reports to commit. `committed` returns the text of an alarm if it is active.
-pub(super) fn changes(findings: Vec<Report>, committed: impl Fn(&AlarmId) -> Option<String>) -> Vec<Report> {
+pub(super) fn changes(
+    findings: Vec<Report>,
+    committed: impl Fn(&AlarmId) -> Option<String>,
+) -> Vec<Report> {
     let mut causes: BTreeMap<AlarmId, Vec<String>> = BTreeMap::new();
     for (alarm, is_active, text) in findings {
-        causes.entry(alarm).or_default().extend(is_active.then_some(text));
+        causes
+            .entry(alarm)
+            .or_default()
+            .extend(is_active.then_some(text));
     }
     let mut reports = vec![];
     for (alarm, texts) in causes {
         if let Some(shown) = committed(&alarm) {
-            let has_new_cause = alarm.to_string().starts_with("system/disk/") && !texts.iter().all(|text| names_cause(&shown, text));
+            let has_new_cause = alarm.to_string().starts_with("system/disk/")
+                && !texts.iter().all(|text| names_cause(&shown, text));
             if !texts.is_empty() && !has_new_cause {
                 continue;
             }
@@ -36,14 +45,23 @@ pub(super) fn changes(findings: Vec<Report>, committed: impl Fn(&AlarmId) -> Opt
 }
 
 fn names_cause(shown: &str, text: &str) -> bool {
-    let cause: String = text.chars().skip_while(char::is_ascii_digit).take(CAUSE_CHARS).collect();
+    let cause: String = text
+        .chars()
+        .skip_while(char::is_ascii_digit)
+        .take(CAUSE_CHARS)
+        .collect();
     shown.contains(&cause)
 }
 
-/// Gives each text an equal share of the limit. A longer text would make the state machine reject all reports.
+/// Gives each text an equal share of the limit. A longer text would make the state machine reject
+/// all reports.
 fn join(texts: &[String]) -> String {
     let share = (MESSAGE_LEN_MAX / texts.len()).saturating_sub(SEPARATOR.len());
-    texts.iter().map(|text| &text[..text.floor_char_boundary(share)]).collect::<Vec<_>>().join(SEPARATOR)
+    texts
+        .iter()
+        .map(|text| &text[..text.floor_char_boundary(share)])
+        .collect::<Vec<_>>()
+        .join(SEPARATOR)
 }
 
 #[cfg(test)]
@@ -54,25 +72,48 @@ mod tests {
 
     fn reported(kind: &str, texts: &[&str], shown: Option<&str>) -> Vec<(bool, String)> {
         let alarm = AlarmId::parse(&format!("system/{kind}/a")).unwrap();
-        let findings = texts.iter().map(|text| (alarm.clone(), !text.is_empty(), (*text).to_owned())).collect();
-        changes(findings, |_| shown.map(str::to_owned)).into_iter().map(|(_, is_active, text)| (is_active, text)).collect()
+        let findings = texts
+            .iter()
+            .map(|text| (alarm.clone(), !text.is_empty(), (*text).to_owned()))
+            .collect();
+        changes(findings, |_| shown.map(str::to_owned))
+            .into_iter()
+            .map(|(_, is_active, text)| (is_active, text))
+            .collect()
     }
 
     #[test]
     fn only_a_change_of_state_is_reported() {
-        assert_eq!(reported("clock", &["ahead"], None), [(true, "ahead".to_owned())]);
-        assert_eq!(reported("clock", &[""], Some("ahead")), [(false, String::new())]);
-        assert!(reported("clock", &["behind"], Some("ahead")).is_empty() && reported("clock", &[""], None).is_empty());
+        assert_eq!(
+            reported("clock", &["ahead"], None),
+            [(true, "ahead".to_owned())]
+        );
+        assert_eq!(
+            reported("clock", &[""], Some("ahead")),
+            [(false, String::new())]
+        );
+        assert!(
+            reported("clock", &["behind"], Some("ahead")).is_empty()
+                && reported("clock", &[""], None).is_empty()
+        );
     }
 
     #[test]
     fn one_cause_of_the_disk_alarm_does_not_hide_another() {
-        let full = |percent: u8| format!("{percent} % of the disk under {} is in use", "/long".repeat(200));
+        let full = |percent: u8| {
+            format!(
+                "{percent} % of the disk under {} is in use",
+                "/long".repeat(200)
+            )
+        };
         assert!(reported("disk", &["", BUDGET], Some(BUDGET)).is_empty());
         let reports = reported("disk", &[full(95).as_str(), BUDGET], Some(BUDGET));
         assert_eq!((reports[0].0, reports[1].0), (false, true));
         let shown = reports[1].1.as_str();
-        assert!(shown.starts_with("95 %") && shown.ends_with(BUDGET) && shown.len() <= MESSAGE_LEN_MAX, "{shown}");
+        assert!(
+            shown.starts_with("95 %") && shown.ends_with(BUDGET) && shown.len() <= MESSAGE_LEN_MAX,
+            "{shown}"
+        );
         assert!(reported("disk", &[full(100).as_str(), BUDGET], Some(shown)).is_empty());
     }
 }

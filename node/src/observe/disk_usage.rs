@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
-/// How long a check waits for the disk. A network share responds within milliseconds, and a later result is used by the next check.
+/// How long a check waits for the disk. A network share responds within milliseconds, and a later
+/// result is used by the next check.
 const READ_WAIT: Duration = Duration::from_millis(100);
 
 /// The usage of the disk under one directory. A hung disk occupies only one thread.
@@ -19,16 +20,28 @@ pub(super) struct DiskUsage<'d> {
 
 impl<'d> DiskUsage<'d> {
     pub(super) const fn new(dir: &'d Path) -> Self {
-        Self { dir, reading: None, last: None }
+        Self {
+            dir,
+            reading: None,
+            last: None,
+        }
     }
 
     /// Returns the usage and the directory. While the disk hangs, returns the last result.
     pub(super) async fn read(&mut self) -> Option<(v1::DiskSpace, &'d Path)> {
         let dir = self.dir.to_owned();
-        let mut reading = self.reading.take().unwrap_or_else(|| spawn_blocking(move || disk_space(&dir)));
+        let mut reading = self
+            .reading
+            .take()
+            .unwrap_or_else(|| spawn_blocking(move || disk_space(&dir)));
         let result = timeout(READ_WAIT, &mut reading).await;
         match result {
-            Ok(result) => self.last = result.ok()?.inspect_err(|error| tracing::debug!(%error, "cannot read the disk usage")).ok(),
+            Ok(result) => {
+                self.last = result
+                    .ok()?
+                    .inspect_err(|error| tracing::debug!(%error, "cannot read the disk usage"))
+                    .ok()
+            }
             Err(_) => self.reading = Some(reading),
         }
         Some((self.last?, self.dir))
@@ -38,6 +51,12 @@ impl<'d> DiskUsage<'d> {
 fn disk_space(dir: &Path) -> io::Result<v1::DiskSpace> {
     let disk = rustix::fs::statvfs(dir)?;
     // Exclude the blocks that are reserved for root, because a node should not run as root.
-    let usable = disk.f_blocks.saturating_sub(disk.f_bfree).saturating_add(disk.f_bavail);
-    Ok(v1::DiskSpace { free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize), total_bytes: usable.saturating_mul(disk.f_frsize) })
+    let usable = disk
+        .f_blocks
+        .saturating_sub(disk.f_bfree)
+        .saturating_add(disk.f_bavail);
+    Ok(v1::DiskSpace {
+        free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+        total_bytes: usable.saturating_mul(disk.f_frsize),
+    })
 }

@@ -15,18 +15,44 @@ pub(super) fn check(machine: &Machine, me: NodeId, node: &Name) -> Vec<(AlarmId,
     if machine.feature_level() < FeatureLevel::Four {
         return vec![];
     }
-    let look_up = host_names::configured(machine, me).iter().find_map(|name| resolver::problem(name));
+    let look_up = host_names::configured(machine, me)
+        .iter()
+        .find_map(|name| resolver::problem(name));
     let problems = [
-        ("name-lookup", look_up.map(|problem| format!("{problem}; known addresses stay in use: check this host's name servers (DNS)"))),
-        ("log-output", LOG_OUTPUT.is_hung(Instant::now()).then(|| LOG_BLOCKED.to_owned())),
+        (
+            "name-lookup",
+            look_up.map(|problem| {
+                format!(
+                    "{problem}; known addresses stay in use: check this host's name servers (DNS)"
+                )
+            }),
+        ),
+        (
+            "log-output",
+            LOG_OUTPUT
+                .is_hung(Instant::now())
+                .then(|| LOG_BLOCKED.to_owned()),
+        ),
     ];
     let report = |(kind, text): (&str, Option<String>)| {
-        Some((AlarmId::system(&Name::new(kind).ok()?, node), text.is_some(), text.unwrap_or_default()))
+        Some((
+            AlarmId::system(&Name::new(kind).ok()?, node),
+            text.is_some(),
+            text.unwrap_or_default(),
+        ))
     };
     problems.into_iter().filter_map(report).collect()
 }
 
 /// Returns an active alarm condition while a disk hangs.
 pub(super) fn hung_disk(disk: &Service, dir: &Path) -> Option<(bool, String)> {
-    disk.is_hung(Instant::now()).then(|| (true, format!("the disk under {} does not respond: check the disk or its mount", dir.display())))
+    disk.is_hung(Instant::now()).then(|| {
+        (
+            true,
+            format!(
+                "the disk under {} does not respond: check the disk or its mount",
+                dir.display()
+            ),
+        )
+    })
 }

@@ -1,4 +1,5 @@
-//! A node's self-monitoring: alarms about its clock and disk, its reading rate, and the systemd watchdog.
+//! A node's self-monitoring: alarms about its clock and disk, its reading rate, and the systemd
+//! watchdog.
 
 mod alarm_changes;
 mod clock_jump;

@@ -1,8 +1,10 @@
-//! Raises a node's alarms about itself: clock offset, a nearly full or slow disk, diverged states, a nearly full or stopped history, MQTT
-//! publishing failures, overdue backups, too many connections, an expiring certificate, a failed link and a conflicting site. Also reports
-//! whether the node listens beyond loopback.
+//! Raises a node's alarms about itself: clock offset, a nearly full or slow disk, diverged states,
+//! a nearly full or stopped history, MQTT publishing failures, overdue backups, too many
+//! connections, an expiring certificate, a failed link and a conflicting site. Also reports whether
+//! the node listens beyond loopback.
 //!
-//! The checks are level-triggered. Each result is compared with the replicated state, and reported again until the two agree.
+//! The checks are level-triggered. Each result is compared with the replicated state, and reported
+//! again until the two agree.
 
 use super::alarm_changes;
 use super::clock_jump::{self, JumpWatch};
@@ -11,7 +13,9 @@ use super::host_services::{self, hung_disk};
 use super::open_files::ShortageWatch;
 use labkeeper_api::status::StatusSource;
 use labkeeper_config::NodeConfig;
-use labkeeper_detect::{ClockMonitor, DiskMonitor, HistoryMonitor, Now, SyncMonitor, clock_skew_ms};
+use labkeeper_detect::{
+    ClockMonitor, DiskMonitor, HistoryMonitor, Now, SyncMonitor, clock_skew_ms,
+};
 use labkeeper_field::lease::handle::LeaseHandle;
 use labkeeper_history::files::{day_of, oldest_retained_day};
 use labkeeper_host::clock;
@@ -30,17 +34,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The interval between checks. Disks do not fill and clocks do not drift noticeably within a second.
+/// The interval between checks. Disks do not fill and clocks do not drift noticeably within a
+/// second.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long to wait for a log entry to compare the clock with. Renewals alone produce three per second. Without a leader there are no
-/// entries, and nothing is reported.
+/// How long to wait for a log entry to compare the clock with. Renewals alone produce three per
+/// second. Without a leader there are no entries, and nothing is reported.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for one report. A lost report is repeated at the next check.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The lower bound of the slow-disk threshold, which is the time that the default lease leaves for a sync. It keeps a tighter timing from
-/// flagging every disk as slow.
+/// The lower bound of the slow-disk threshold, which is the time that the default lease leaves for
+/// a sync. It keeps a tighter timing from flagging every disk as slow.
 const SYNC_LIMIT_MIN: Duration = Duration::from_millis(40);
-/// How long samples must have been forwarded before the link raises an alarm. After a partition, links recover a few seconds apart.
+/// How long samples must have been forwarded before the link raises an alarm. After a partition,
+/// links recover a few seconds apart.
 const LINK_FAILED_AFTER: Duration = Duration::from_secs(10);
 
 /// The dependencies of the worker that raises a node's alarms.
@@ -72,8 +78,18 @@ pub struct NodeAlarmsContext {
 /// Never fails. The supervisor handles panics.
 pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildError> {
     ctx.ready();
-    let Some([clock_id, disk_id, divergence_id, quota_id, not_recorded_id, publish_id, backup_id, slow_disk_id]) =
-        alarm_ids(&context.config.name)
+    let Some(
+        [
+            clock_id,
+            disk_id,
+            divergence_id,
+            quota_id,
+            not_recorded_id,
+            publish_id,
+            backup_id,
+            slow_disk_id,
+        ],
+    ) = alarm_ids(&context.config.name)
     else {
         return Ok(());
     };
@@ -84,13 +100,24 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     let mut quota = HistoryMonitor::new(quota_active);
     // The actual offset is not needed, because an active alarm is not reported again.
     let mut offset_ms = clock_active.then_some(0.0);
-    let sync_limit = context.config.timing.lease_window().saturating_sub(context.config.timing.longest_election()).max(SYNC_LIMIT_MIN);
-    let mut syncs = SyncMonitor::new(sync_limit, is_reported_active(&context.cluster, &slow_disk_id));
-    let slow_text =
-        format!("for a minute, more than 1 % of its disk writes have taken over {sync_limit:?}, which is too long for the lease");
+    let sync_limit = context
+        .config
+        .timing
+        .lease_window()
+        .saturating_sub(context.config.timing.longest_election())
+        .max(SYNC_LIMIT_MIN);
+    let mut syncs = SyncMonitor::new(
+        sync_limit,
+        is_reported_active(&context.cluster, &slow_disk_id),
+    );
+    let slow_text = format!(
+        "for a minute, more than 1 % of its disk writes have taken over {sync_limit:?}, which is too long for the lease"
+    );
     let mut jumps = JumpWatch::default();
     let mut shortages = ShortageWatch::default();
-    let connections_id = Name::new("connections").ok().map(|kind| AlarmId::system(&kind, &context.config.name));
+    let connections_id = Name::new("connections")
+        .ok()
+        .map(|kind| AlarmId::system(&kind, &context.config.name));
     let mut data_disk = DiskUsage::new(&context.config.data_dir);
     let mut history_disk = DiskUsage::new(&context.config.history.dir);
     let check_loop = async {
@@ -99,38 +126,75 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
             let fullest = fullest_disk([data_disk.read().await, history_disk.read().await]);
             *context.status.disk.lock() = fullest.map(|(space, _)| space);
             let is_slow = syncs.handle(&context.cluster.metrics().take_syncs());
-            let has_feature_level = context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Two);
+            let has_feature_level = context
+                .cluster
+                .read(|machine| machine.feature_level() >= FeatureLevel::Two);
             let hung_backup = hung_disk(&BACKUP_DISK, &context.config.backup.dir);
-            let backup_alarm = hung_backup.or_else(|| context.backup_alarm.borrow().clone()).filter(|_| has_feature_level);
+            let backup_alarm = hung_backup
+                .or_else(|| context.backup_alarm.borrow().clone())
+                .filter(|_| has_feature_level);
             let (is_short, shortage) = shortages.check(&context.connections);
-            let connections_id =
-                connections_id.clone().filter(|_| context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Three));
-            let Some(session) = *context.lease_handle.session().borrow() else { continue };
+            let connections_id = connections_id.clone().filter(|_| {
+                context
+                    .cluster
+                    .read(|machine| machine.feature_level() >= FeatureLevel::Three)
+            });
+            let Some(session) = *context.lease_handle.session().borrow() else {
+                continue;
+            };
             offset_ms = offset_from_peers(&context, offset_ms);
             let own_clock = check_clock(&context.cluster, &mut clock, offset_ms).await;
             let reports = [
                 clock_jump::site_alarm(&context.cluster),
-                jumps.own_clock(&context.cluster, own_clock).map(|(is_active, text)| (clock_id.clone(), is_active, text)),
-                fullest.map(|(space, dir)| check_disk(space, dir, &mut disk)).map(|(is_active, text)| (disk_id.clone(), is_active, text)),
-                check_divergence(&context.cluster).map(|(is_active, text)| (divergence_id.clone(), is_active, text)),
-                check_history_quota(&context, &mut quota).map(|(is_active, text)| (quota_id.clone(), is_active, text)),
+                jumps
+                    .own_clock(&context.cluster, own_clock)
+                    .map(|(is_active, text)| (clock_id.clone(), is_active, text)),
+                fullest
+                    .map(|(space, dir)| check_disk(space, dir, &mut disk))
+                    .map(|(is_active, text)| (disk_id.clone(), is_active, text)),
+                check_divergence(&context.cluster)
+                    .map(|(is_active, text)| (divergence_id.clone(), is_active, text)),
+                check_history_quota(&context, &mut quota)
+                    .map(|(is_active, text)| (quota_id.clone(), is_active, text)),
                 backup_alarm.map(|(is_active, text)| (backup_id.clone(), is_active, text)),
                 has_feature_level.then(|| (slow_disk_id.clone(), is_slow, slow_text.clone())),
                 check_other_site(&context),
                 check_certificate(&context),
                 check_snapshot(&context),
                 check_links(&context),
-                history_alarm(&context, "history-lag", context.recorder.placement().lag_alarm.clone()),
-                history_alarm(&context, "history-copies", context.recorder.placement().copies_alarm.clone()),
+                history_alarm(
+                    &context,
+                    "history-lag",
+                    context.recorder.placement().lag_alarm.clone(),
+                ),
+                history_alarm(
+                    &context,
+                    "history-copies",
+                    context.recorder.placement().copies_alarm.clone(),
+                ),
                 connections_id.map(|id| (id, is_short, shortage)),
-                check_recording(&context).map(|(is_active, text)| (not_recorded_id.clone(), is_active, text)),
+                check_recording(&context)
+                    .map(|(is_active, text)| (not_recorded_id.clone(), is_active, text)),
                 // The shared alarm clears unless a publisher reports under it.
                 Some((publish_id.clone(), false, String::new())),
             ];
-            let of_host = context.cluster.read(|machine| host_services::check(machine, context.me, &context.config.name));
-            let mut reports: Vec<_> = reports.into_iter().flatten().chain(of_host).chain(check_publishers(&context)).collect();
+            let of_host = context
+                .cluster
+                .read(|machine| host_services::check(machine, context.me, &context.config.name));
+            let mut reports: Vec<_> = reports
+                .into_iter()
+                .flatten()
+                .chain(of_host)
+                .chain(check_publishers(&context))
+                .collect();
             let audit = context.audit_findings.borrow().clone();
-            audit.add_to(&mut reports, context.cluster.read(labkeeper_machine::Machine::feature_level), &context.config.name);
+            audit.add_to(
+                &mut reports,
+                context
+                    .cluster
+                    .read(labkeeper_machine::Machine::feature_level),
+                &context.config.name,
+            );
             report_changes(&context, session, reports).await;
             report_listen_scope(&context).await;
         }
@@ -153,35 +217,63 @@ fn alarm_ids(node: &Name) -> Option<[AlarmId; 8]> {
     ])
 }
 
-/// Checks whether the nodes' states have diverged with no majority for any of them. Returns `None` at feature level 1, which does not
-/// compare states.
+/// Checks whether the nodes' states have diverged with no majority for any of them. Returns `None`
+/// at feature level 1, which does not compare states.
 fn check_divergence(cluster: &Cluster) -> Option<(bool, String)> {
     let split = cluster.agreement() == StateAgreement::Split;
     let text = "the nodes' states have diverged, and no state has a majority: stop the site, and restore it".to_owned();
-    cluster.read(|machine| machine.feature_level() >= FeatureLevel::Two).then_some((split, text))
+    cluster
+        .read(|machine| machine.feature_level() >= FeatureLevel::Two)
+        .then_some((split, text))
 }
 
-/// Checks whether the disk quota is about to force samples out before their retention ends. Returns `None` at feature level 1, which has no
-/// such alarm, and before the files are open.
+/// Checks whether the disk quota is about to force samples out before their retention ends. Returns
+/// `None` at feature level 1, which has no such alarm, and before the files are open.
 #[expect(clippy::cast_precision_loss, reason = "a percentage needs two digits")]
-fn check_history_quota(context: &NodeAlarmsContext, monitor: &mut HistoryMonitor) -> Option<(bool, String)> {
+fn check_history_quota(
+    context: &NodeAlarmsContext,
+    monitor: &mut HistoryMonitor,
+) -> Option<(bool, String)> {
     let now_ms = clock::now().as_millis();
-    let StorageUsage { samples_bytes, hours_bytes, bytes_max, from_day, .. } = context.recorder.storage_usage(day_of(now_ms));
-    let is_reported = bytes_max > 0 && context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Two);
+    let StorageUsage {
+        samples_bytes,
+        hours_bytes,
+        bytes_max,
+        from_day,
+        ..
+    } = context.recorder.storage_usage(day_of(now_ms));
+    let is_reported = bytes_max > 0
+        && context
+            .cluster
+            .read(|machine| machine.feature_level() >= FeatureLevel::Two);
     let used = (samples_bytes + hours_bytes) as f64 / bytes_max.max(1) as f64;
-    let has_all_days = from_day.is_some_and(|from| from <= oldest_retained_day(now_ms, context.config.history.keep));
-    let text =
-        format!("{:.0} % of its history quota is in use: samples will soon be deleted early; raise `disk` or lower `keep`", used * 100.0);
+    let has_all_days = from_day
+        .is_some_and(|from| from <= oldest_retained_day(now_ms, context.config.history.keep));
+    let text = format!(
+        "{:.0} % of its history quota is in use: samples will soon be deleted early; raise `disk` or lower `keep`",
+        used * 100.0
+    );
     is_reported.then(|| (monitor.handle(used, has_all_days), text))
 }
 
 fn check_publishers(context: &NodeAlarmsContext) -> Vec<(AlarmId, bool, String)> {
-    let (mqtt_errors, epics_error) = (context.mqtt_errors.borrow().clone(), context.epics_error.borrow().clone());
+    let (mqtt_errors, epics_error) = (
+        context.mqtt_errors.borrow().clone(),
+        context.epics_error.borrow().clone(),
+    );
     context.cluster.read(|machine| {
         let mut reports = Vec::new();
         for (publisher, alarm) in machine.publisher_alarms(context.config.name.as_str()) {
-            let is_epics = machine.site().publish.get(publisher).is_some_and(|spec| spec.epics.is_some());
-            let error = if is_epics { epics_error.as_ref() } else { mqtt_errors.get(publisher) };
+            let is_epics = machine
+                .site()
+                .publish
+                .get(publisher)
+                .is_some_and(|spec| spec.epics.is_some());
+            let error = if is_epics {
+                epics_error.as_ref()
+            } else {
+                mqtt_errors.get(publisher)
+            };
             reports.push((alarm, error.is_some(), error.cloned().unwrap_or_default()));
         }
         reports
@@ -191,13 +283,19 @@ fn check_publishers(context: &NodeAlarmsContext) -> Vec<(AlarmId, bool, String)>
 /// Checks whether history recording has stopped. Returns `None` at feature level 1.
 fn check_recording(context: &NodeAlarmsContext) -> Option<(bool, String)> {
     let dir = context.config.history.dir.display();
-    let text = format!("history is not being recorded: less than 2 GiB are free on the disk under {dir}, or it cannot be written to");
-    let condition = hung_disk(&HISTORY_DISK, &context.config.history.dir).unwrap_or((context.recorder.is_write_failing(), text));
-    context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Two).then_some(condition)
+    let text = format!(
+        "history is not being recorded: less than 2 GiB are free on the disk under {dir}, or it cannot be written to"
+    );
+    let condition = hung_disk(&HISTORY_DISK, &context.config.history.dir)
+        .unwrap_or((context.recorder.is_write_failing(), text));
+    context
+        .cluster
+        .read(|machine| machine.feature_level() >= FeatureLevel::Two)
+        .then_some(condition)
 }
 
-/// Checks whether this node has contacted a restored copy of its site, or the site that was replaced by this node's site. Returns `None`
-/// below feature level 3.
+/// Checks whether this node has contacted a restored copy of its site, or the site that was
+/// replaced by this node's site. Returns `None` below feature level 3.
 fn check_other_site(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
     let alarm = AlarmId::system(&Name::new("other-site").ok()?, &context.config.name);
     let report = context.cluster.other_site();
@@ -207,29 +305,55 @@ fn check_other_site(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, Strin
         .then(|| (alarm, report.is_some(), report.unwrap_or_default()))
 }
 
-/// Checks whether this node has recently found its snapshot file damaged. Below feature level 4, the disk alarm reports that.
+/// Checks whether this node has recently found its snapshot file damaged. Below feature level 4,
+/// the disk alarm reports that.
 fn check_snapshot(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
-    let text = context.cluster.snapshot_damage().map(|cause| format!("check its disk: its snapshot had to be rewritten ({cause})"));
-    let has_feature_level = context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Four);
-    let alarm = AlarmId::system(&Name::new(if has_feature_level { "snapshot-damaged" } else { "disk" }).ok()?, &context.config.name);
+    let text = context
+        .cluster
+        .snapshot_damage()
+        .map(|cause| format!("check its disk: its snapshot had to be rewritten ({cause})"));
+    let has_feature_level = context
+        .cluster
+        .read(|machine| machine.feature_level() >= FeatureLevel::Four);
+    let alarm = AlarmId::system(
+        &Name::new(if has_feature_level {
+            "snapshot-damaged"
+        } else {
+            "disk"
+        })
+        .ok()?,
+        &context.config.name,
+    );
     (has_feature_level || text.is_some()).then(|| (alarm, text.is_some(), text.unwrap_or_default()))
 }
 
-/// Checks whether the certificate in `listen.http_cert` expires soon. Returns `None` below feature level 3.
+/// Checks whether the certificate in `listen.http_cert` expires soon. Returns `None` below feature
+/// level 3.
 fn check_certificate(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
     let alarm = AlarmId::system(&Name::new("certificate").ok()?, &context.config.name);
-    let warning = context.cluster.keyring().external_certificate().and_then(|certificate| certificate.expiry_warning(clock::host_time()));
-    let has_feature_level = context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Three);
+    let warning = context
+        .cluster
+        .keyring()
+        .external_certificate()
+        .and_then(|certificate| certificate.expiry_warning(clock::host_time()));
+    let has_feature_level = context
+        .cluster
+        .read(|machine| machine.feature_level() >= FeatureLevel::Three);
     has_feature_level.then(|| (alarm, warning.is_some(), warning.unwrap_or_default()))
 }
 
-/// Checks whether this node gets the samples of another node only through a third one. Returns `None` below feature level 4.
+/// Checks whether this node gets the samples of another node only through a third one. Returns
+/// `None` below feature level 4.
 fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
     let me = &context.config.name;
     let alarm = AlarmId::system(&Name::new("link").ok()?, me);
     context.cluster.read(|machine| {
         let describe = |id: &NodeId| {
-            let forwarding = context.status.peers.forwarding(*id).filter(|forwarding| forwarding.since.elapsed() >= LINK_FAILED_AFTER)?;
+            let forwarding = context
+                .status
+                .peers
+                .forwarding(*id)
+                .filter(|forwarding| forwarding.since.elapsed() >= LINK_FAILED_AFTER)?;
             Some(format!(
                 "{me} cannot reach {}, and gets its samples through {}",
                 machine.node_name(*id),
@@ -237,53 +361,111 @@ fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
             ))
         };
         let text = machine.nodes().keys().find_map(describe);
-        (machine.feature_level() >= FeatureLevel::Four).then(|| (alarm, text.is_some(), text.unwrap_or_default()))
+        (machine.feature_level() >= FeatureLevel::Four)
+            .then(|| (alarm, text.is_some(), text.unwrap_or_default()))
     })
 }
 
 /// Reports a finding about the history's copies. Returns `None` below feature level 4.
-fn history_alarm(context: &NodeAlarmsContext, kind: &str, text: Option<String>) -> Option<(AlarmId, bool, String)> {
+fn history_alarm(
+    context: &NodeAlarmsContext,
+    kind: &str,
+    text: Option<String>,
+) -> Option<(AlarmId, bool, String)> {
     let alarm = AlarmId::system(&Name::new(kind).ok()?, &context.config.name);
-    let has_feature_level = context.cluster.read(|machine| machine.feature_level() >= FeatureLevel::Four);
+    let has_feature_level = context
+        .cluster
+        .read(|machine| machine.feature_level() >= FeatureLevel::Four);
     has_feature_level.then(|| (alarm, text.is_some(), text.unwrap_or_default()))
 }
 
 fn is_reported_active(cluster: &Cluster, alarm: &AlarmId) -> bool {
-    cluster.read(|machine| machine.alarm(alarm).is_some_and(|alarm| alarm.reported().active.is_some()))
+    cluster.read(|machine| {
+        machine
+            .alarm(alarm)
+            .is_some_and(|alarm| alarm.reported().active.is_some())
+    })
 }
 
-/// Returns how far this clock is ahead of most others, in ms, if the offset is too large. Nodes of version 0.1 do not report their clocks
-/// and are ignored.
+/// Returns how far this clock is ahead of most others, in ms, if the offset is too large. Nodes of
+/// version 0.1 do not report their clocks and are ignored.
 fn offset_from_peers(context: &NodeAlarmsContext, previous: Option<f64>) -> Option<f64> {
     let peers = &context.status.peers;
-    let mut others: Vec<NodeId> = context.cluster.read(|machine| machine.nodes().keys().copied().collect());
-    others.retain(|id| *id != context.me && peers.state(*id).is_none_or(|state| state.clock_unix_ns.is_some()));
-    clock_skew_ms(&others.into_iter().map(|id| peers.clock_offset(id)).collect::<Vec<_>>(), previous)
+    let mut others: Vec<NodeId> = context
+        .cluster
+        .read(|machine| machine.nodes().keys().copied().collect());
+    others.retain(|id| {
+        *id != context.me
+            && peers
+                .state(*id)
+                .is_none_or(|state| state.clock_unix_ns.is_some())
+    });
+    clock_skew_ms(
+        &others
+            .into_iter()
+            .map(|id| peers.clock_offset(id))
+            .collect::<Vec<_>>(),
+        previous,
+    )
 }
 
-/// Compares the clock with the timestamp of the next applied entry. `peer_offset_ms` is the result of the more precise comparison with the
-/// other nodes.
-async fn check_clock(cluster: &Cluster, monitor: &mut ClockMonitor, peer_offset_ms: Option<f64>) -> Option<(bool, String)> {
+/// Compares the clock with the timestamp of the next applied entry. `peer_offset_ms` is the result
+/// of the more precise comparison with the other nodes.
+async fn check_clock(
+    cluster: &Cluster,
+    monitor: &mut ClockMonitor,
+    peer_offset_ms: Option<f64>,
+) -> Option<(bool, String)> {
     let mut applied = cluster.applied();
     applied.mark_unchanged();
     timeout(ENTRY_TIMEOUT, applied.changed()).await.ok()?.ok()?;
-    let now = Now { time: clock::host_time(), moment: clock::boot() };
+    let now = Now {
+        time: clock::host_time(),
+        moment: clock::boot(),
+    };
     let site_time = cluster.read(labkeeper_machine::Machine::time);
     let (is_off, ahead_s) = monitor.handle(now, site_time)?;
     let direction = |ahead: f64| if ahead < 0.0 { "behind" } else { "ahead of" };
     Some(match peer_offset_ms {
-        Some(ms) if !is_off => (true, format!("its clock is {:.2} s {} the other nodes'", ms.abs() / 1e3, direction(ms))),
-        _ => (is_off, format!("its clock is {:.1} s {} the site's time", ahead_s.abs(), direction(ahead_s))),
+        Some(ms) if !is_off => (
+            true,
+            format!(
+                "its clock is {:.2} s {} the other nodes'",
+                ms.abs() / 1e3,
+                direction(ms)
+            ),
+        ),
+        _ => (
+            is_off,
+            format!(
+                "its clock is {:.1} s {} the site's time",
+                ahead_s.abs(),
+                direction(ahead_s)
+            ),
+        ),
     })
 }
 
 /// Checks whether a disk is too full.
 fn check_disk(space: v1::DiskSpace, dir: &Path, monitor: &mut DiskMonitor) -> (bool, String) {
-    (monitor.handle(used_fraction(space)), format!("{:.0} % of the disk under {} is in use", used_fraction(space) * 100.0, dir.display()))
+    (
+        monitor.handle(used_fraction(space)),
+        format!(
+            "{:.0} % of the disk under {} is in use",
+            used_fraction(space) * 100.0,
+            dir.display()
+        ),
+    )
 }
 
 fn fullest_disk(disks: [Option<(v1::DiskSpace, &Path)>; 2]) -> Option<(v1::DiskSpace, &Path)> {
-    disks.into_iter().flatten().reduce(|a, b| if used_fraction(b.0) > used_fraction(a.0) { b } else { a })
+    disks.into_iter().flatten().reduce(|a, b| {
+        if used_fraction(b.0) > used_fraction(a.0) {
+            b
+        } else {
+            a
+        }
+    })
 }
 
 #[expect(clippy::cast_precision_loss, reason = "disk usage needs three digits")]
@@ -292,10 +474,18 @@ fn used_fraction(space: v1::DiskSpace) -> f64 {
 }
 
 /// Reports the alarms whose state differs from the replicated state.
-async fn report_changes(context: &NodeAlarmsContext, session: SessionId, findings: Vec<(AlarmId, bool, String)>) {
+async fn report_changes(
+    context: &NodeAlarmsContext,
+    session: SessionId,
+    findings: Vec<(AlarmId, bool, String)>,
+) {
     let mut changes = alarm_changes::changes(findings, |id| {
         let alarm = context.cluster.read(|machine| machine.alarm(id))?;
-        alarm.reported().active.is_some().then(|| alarm.text.to_string())
+        alarm
+            .reported()
+            .active
+            .is_some()
+            .then(|| alarm.text.to_string())
     });
     // The next check reports the rest.
     changes.truncate(SYSTEM_REPORTS_MAX);
@@ -305,24 +495,45 @@ async fn report_changes(context: &NodeAlarmsContext, session: SessionId, finding
     for (alarm, is_active, text) in &changes {
         tracing::warn!(%alarm, found = *is_active, text = text.as_str(), "node alarm changed");
     }
-    report(context, LogCommand::Alarm(AlarmCommand::ReportSystem { node: context.me, session, reports: changes })).await;
+    report(
+        context,
+        LogCommand::Alarm(AlarmCommand::ReportSystem {
+            node: context.me,
+            session,
+            reports: changes,
+        }),
+    )
+    .await;
 }
 
-/// Reports whether the node listens beyond loopback, if the replicated state differs. On a site without authentication, that raises an
-/// alarm. Does nothing at feature level 1.
+/// Reports whether the node listens beyond loopback, if the replicated state differs. On a site
+/// without authentication, that raises an alarm. Does nothing at feature level 1.
 async fn report_listen_scope(context: &NodeAlarmsContext) {
     let (node, config) = (context.me, &context.config);
-    let beyond_loopback = [config.listen_grpc, config.listen_http].iter().any(|address| !address.ip().to_canonical().is_loopback());
-    if context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Two && machine.access().exposed_nodes.contains(&node) != beyond_loopback)
-    {
-        report(context, LogCommand::Access(AccessCommand::ReportListener { node, beyond_loopback })).await;
+    let beyond_loopback = [config.listen_grpc, config.listen_http]
+        .iter()
+        .any(|address| !address.ip().to_canonical().is_loopback());
+    if context.cluster.read(|machine| {
+        machine.feature_level() >= FeatureLevel::Two
+            && machine.access().exposed_nodes.contains(&node) != beyond_loopback
+    }) {
+        report(
+            context,
+            LogCommand::Access(AccessCommand::ReportListener {
+                node,
+                beyond_loopback,
+            }),
+        )
+        .await;
     }
 }
 
 async fn report(context: &NodeAlarmsContext, report: LogCommand) {
-    if let Err(error) = context.cluster.propose(report, Instant::now() + REPORT_TIMEOUT).await {
+    if let Err(error) = context
+        .cluster
+        .propose(report, Instant::now() + REPORT_TIMEOUT)
+        .await
+    {
         tracing::debug!(%error, "cannot report this node's alarms; will retry");
     }
 }

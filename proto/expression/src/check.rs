@@ -73,10 +73,14 @@ pub(crate) fn check(node: &Node, scope: &dyn Scope) -> Result<Type, ExpressionEr
         NodeKind::Number(_, unit) => Ok(Type::Number(unit.clone())),
         NodeKind::Tag(tag) => tag_type(node.offset, tag, scope),
         NodeKind::Good(tag) => tag_type(node.offset, tag, scope).map(|_| Type::Bool),
-        NodeKind::Age(tag) => tag_type(node.offset, tag, scope).map(|_| Type::Number(Unit::seconds())),
-        NodeKind::Condition(name) => {
-            Err(ExpressionError::new(node.offset, msg!(unknown_condition, format!("{:?}", name.as_str())), msg!(correct_name)))
+        NodeKind::Age(tag) => {
+            tag_type(node.offset, tag, scope).map(|_| Type::Number(Unit::seconds()))
         }
+        NodeKind::Condition(name) => Err(ExpressionError::new(
+            node.offset,
+            msg!(unknown_condition, format!("{:?}", name.as_str())),
+            msg!(correct_name),
+        )),
         NodeKind::Named(name, inner) => check(inner, scope).map_err(|error| ExpressionError {
             offset: node.offset,
             message: msg!(in_condition, name, error.message),
@@ -85,39 +89,62 @@ pub(crate) fn check(node: &Node, scope: &dyn Scope) -> Result<Type, ExpressionEr
         NodeKind::Not(inner) => expect_bool(inner, scope),
         NodeKind::Negate(inner) => expect_number(inner, scope).map(Type::Number),
         NodeKind::All(operands) | NodeKind::Any(operands) => {
-            operands.iter().try_for_each(|operand| expect_bool(operand, scope).map(|_| ()))?;
+            operands
+                .iter()
+                .try_for_each(|operand| expect_bool(operand, scope).map(|_| ()))?;
             Ok(Type::Bool)
         }
-        NodeKind::Compare(left, comparison, right) => check_comparison(left, *comparison, right, scope),
+        NodeKind::Compare(left, comparison, right) => {
+            check_comparison(left, *comparison, right, scope)
+        }
         NodeKind::Chain(first, rest) => check_chain(first, rest, scope),
         NodeKind::Call(Function::If, arguments) => check_if(arguments, scope),
-        NodeKind::Call(function, arguments) if function.is_unitless() => check_unitless(*function, arguments, scope),
+        NodeKind::Call(function, arguments) if function.is_unitless() => {
+            check_unitless(*function, arguments, scope)
+        }
         NodeKind::Call(function, arguments) => check_call(*function, arguments, scope),
         NodeKind::Window(window) => {
-            let tag = Node { offset: node.offset, kind: NodeKind::Tag(window.tag.clone()) };
+            let tag = Node {
+                offset: node.offset,
+                kind: NodeKind::Tag(window.tag.clone()),
+            };
             expect_number(&tag, scope).map(|unit| Type::Number(window.unit(unit)))
         }
-        NodeKind::Table(x, table) => expect_number(x, scope).map(|_| Type::Number(table.y_unit.clone())),
-        NodeKind::Convert(inner, _, unit) => expect_number(inner, scope).map(|_| Type::Number(unit.clone())),
+        NodeKind::Table(x, table) => {
+            expect_number(x, scope).map(|_| Type::Number(table.y_unit.clone()))
+        }
+        NodeKind::Convert(inner, _, unit) => {
+            expect_number(inner, scope).map(|_| Type::Number(unit.clone()))
+        }
     }
 }
 
 fn tag_type(offset: usize, tag: &TagPath, scope: &dyn Scope) -> Result<Type, ExpressionError> {
     let remedy = msg!(correct_tag_path);
-    scope.tag(tag).ok_or_else(|| ExpressionError::new(offset, msg!(unknown_expression_tag, tag), remedy))
+    scope
+        .tag(tag)
+        .ok_or_else(|| ExpressionError::new(offset, msg!(unknown_expression_tag, tag), remedy))
 }
 
 fn expect_bool(node: &Node, scope: &dyn Scope) -> Result<Type, ExpressionError> {
     match check(node, scope)? {
         Type::Bool => Ok(Type::Bool),
-        other => Err(ExpressionError::new(node.offset, msg!(bool_expected, other), other.remedy_for_bool())),
+        other => Err(ExpressionError::new(
+            node.offset,
+            msg!(bool_expected, other),
+            other.remedy_for_bool(),
+        )),
     }
 }
 
 pub(crate) fn expect_number(node: &Node, scope: &dyn Scope) -> Result<Unit, ExpressionError> {
     match check(node, scope)? {
         Type::Number(unit) => Ok(unit),
-        other => Err(ExpressionError::new(node.offset, msg!(number_expected, other), msg!(calculate_with_numbers_only))),
+        other => Err(ExpressionError::new(
+            node.offset,
+            msg!(number_expected, other),
+            msg!(calculate_with_numbers_only),
+        )),
     }
 }
 
@@ -125,20 +152,36 @@ pub(crate) fn mismatch_at(offset: usize) -> impl Fn(Mismatch) -> ExpressionError
     move |(message, remedy)| ExpressionError::new(offset, message, remedy)
 }
 
-fn check_comparison(left: &Node, comparison: Comparison, right: &Node, scope: &dyn Scope) -> Result<Type, ExpressionError> {
+fn check_comparison(
+    left: &Node,
+    comparison: Comparison,
+    right: &Node,
+    scope: &dyn Scope,
+) -> Result<Type, ExpressionError> {
     match (check(left, scope)?, check(right, scope)?) {
-        (Type::Number(l), Type::Number(r)) => l.conversion_from(&r).map(|_| Type::Bool).map_err(mismatch_at(right.offset)),
-        (l, r) if l != r => {
-            Err(ExpressionError::new(right.offset, msg!(different_types_compared, l, r), msg!(compare_values_of_same_type)))
-        }
-        (l, _) if comparison.is_ordering() => {
-            Err(ExpressionError::new(left.offset, msg!(type_has_no_order, l), msg!(compare_for_equality)))
-        }
+        (Type::Number(l), Type::Number(r)) => l
+            .conversion_from(&r)
+            .map(|_| Type::Bool)
+            .map_err(mismatch_at(right.offset)),
+        (l, r) if l != r => Err(ExpressionError::new(
+            right.offset,
+            msg!(different_types_compared, l, r),
+            msg!(compare_values_of_same_type),
+        )),
+        (l, _) if comparison.is_ordering() => Err(ExpressionError::new(
+            left.offset,
+            msg!(type_has_no_order, l),
+            msg!(compare_for_equality),
+        )),
         _ => Ok(Type::Bool),
     }
 }
 
-fn check_chain(first: &Node, rest: &[(Operator, Node)], scope: &dyn Scope) -> Result<Type, ExpressionError> {
+fn check_chain(
+    first: &Node,
+    rest: &[(Operator, Node)],
+    scope: &dyn Scope,
+) -> Result<Type, ExpressionError> {
     let mut unit = expect_number(first, scope)?;
     for (operator, operand) in rest {
         let right = expect_number(operand, scope)?;
@@ -149,44 +192,76 @@ fn check_chain(first: &Node, rest: &[(Operator, Node)], scope: &dyn Scope) -> Re
             Operator::Divide => unit.quotient_unit(&right).map(|(unit, _)| unit),
         }
         .map_err(|(message, remedy)| {
-            let suggests_number = matches!(operator, Operator::Multiply | Operator::Divide) && scope.functions() == FunctionSet::All;
-            ExpressionError::new(operand.offset, message, if suggests_number { msg!(remove_unit) } else { remedy })
+            let suggests_number = matches!(operator, Operator::Multiply | Operator::Divide)
+                && scope.functions() == FunctionSet::All;
+            ExpressionError::new(
+                operand.offset,
+                message,
+                if suggests_number {
+                    msg!(remove_unit)
+                } else {
+                    remedy
+                },
+            )
         })?;
     }
     Ok(Type::Number(unit))
 }
 
 fn check_if(arguments: &[Node], scope: &dyn Scope) -> Result<Type, ExpressionError> {
-    let [condition, yes, no] = arguments else { return Ok(Type::Bool) };
+    let [condition, yes, no] = arguments else {
+        return Ok(Type::Bool);
+    };
     expect_bool(condition, scope)?;
     // `convert.rs` has given two numbers the same unit.
     let (first, second) = (check(yes, scope)?, check(no, scope)?);
     if first != second {
-        return Err(ExpressionError::new(no.offset, msg!(results_have_different_types, first, second), msg!(give_both_results_same_type)));
+        return Err(ExpressionError::new(
+            no.offset,
+            msg!(results_have_different_types, first, second),
+            msg!(give_both_results_same_type),
+        ));
     }
     Ok(first)
 }
 
-fn check_unitless(function: Function, arguments: &[Node], scope: &dyn Scope) -> Result<Type, ExpressionError> {
+fn check_unitless(
+    function: Function,
+    arguments: &[Node],
+    scope: &dyn Scope,
+) -> Result<Type, ExpressionError> {
     for argument in arguments {
         let unit = expect_number(argument, scope)?;
         if !unit.is_any() {
             let message = msg!(function_needs_unitless_number, function.as_str(), unit);
-            return Err(ExpressionError::new(argument.offset, message, msg!(remove_unit)));
+            return Err(ExpressionError::new(
+                argument.offset,
+                message,
+                msg!(remove_unit),
+            ));
         }
     }
     Ok(Type::Number(Unit::ANY))
 }
 
-fn check_call(function: Function, arguments: &[Node], scope: &dyn Scope) -> Result<Type, ExpressionError> {
+fn check_call(
+    function: Function,
+    arguments: &[Node],
+    scope: &dyn Scope,
+) -> Result<Type, ExpressionError> {
     let mut unit = Unit::ANY;
     for argument in arguments {
         let next = expect_number(argument, scope)?;
         if unit.is_any() {
             unit = next;
         } else {
-            unit.conversion_from(&next).map_err(mismatch_at(argument.offset))?;
+            unit.conversion_from(&next)
+                .map_err(mismatch_at(argument.offset))?;
         }
     }
-    Ok(if function == Function::Between { Type::Bool } else { Type::Number(unit) })
+    Ok(if function == Function::Between {
+        Type::Bool
+    } else {
+        Type::Number(unit)
+    })
 }

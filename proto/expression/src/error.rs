@@ -14,7 +14,11 @@ pub struct ExpressionError {
 
 impl ExpressionError {
     pub(crate) fn new(offset: usize, message: Message, remedy: Message) -> Self {
-        Self { offset, message, remedy }
+        Self {
+            offset,
+            message,
+            remedy,
+        }
     }
 }
 

@@ -1,7 +1,8 @@
-//! Evaluates an expression over the current readings with three-valued logic. Evaluation never fails and visits each node at most once.
+//! Evaluates an expression over the current readings with three-valued logic. Evaluation never
+//! fails and visits each node at most once.
 //!
-//! An unusable input makes every subexpression that depends on it unknown. `and` and `or` still have a result if a known operand decides
-//! it.
+//! An unusable input makes every subexpression that depends on it unknown. `and` and `or` still
+//! have a result if a known operand decides it.
 
 use crate::formula::Window;
 use crate::node::{Comparison, Function, Node, NodeKind, Operator};
@@ -31,12 +32,16 @@ pub trait Inputs {
     /// Returns the latest reading of a tag, or `None` if the site has no such tag.
     fn input(&self, tag: &TagPath) -> Option<Input>;
 
-    /// Returns the value of a statistic over a window. It is called only while the window's tag has a usable value.
+    /// Returns the value of a statistic over a window. It is called only while the window's tag has
+    /// a usable value.
     ///
     /// # Errors
     /// Returns the reason for a bad quality and a message if the window has too few readings.
     fn window(&self, _window: &Window) -> Result<f64, (BadReason, String)> {
-        Err((BadReason::Configuration, "only a computed tag has windows".into()))
+        Err((
+            BadReason::Configuration,
+            "only a computed tag has windows".into(),
+        ))
     }
 }
 
@@ -45,7 +50,8 @@ pub trait Inputs {
 pub struct Evaluation {
     /// `None` if the result is unknown.
     pub value: Option<Value>,
-    /// Good, or uncertain if an input was out of range. For an unknown result, this is the quality of the input that caused it.
+    /// Good, or uncertain if an input was out of range. For an unknown result, this is the quality
+    /// of the input that caused it.
     pub quality: Quality,
     /// Explains why the result is unknown, and names the input.
     pub reason: Option<String>,
@@ -90,9 +96,17 @@ pub(crate) fn eval(root: &Node, inputs: &dyn Inputs) -> Evaluation {
                 Term::Number(number, _) => Value::F64(number),
                 Term::Text(text) => Value::Text(text),
             };
-            Evaluation { value: Some(value), quality, reason: None }
+            Evaluation {
+                value: Some(value),
+                quality,
+                reason: None,
+            }
         }
-        Err(Unknown { quality, reason }) => Evaluation { value: None, quality, reason: Some(reason) },
+        Err(Unknown { quality, reason }) => Evaluation {
+            value: None,
+            quality,
+            reason: Some(reason),
+        },
     }
 }
 
@@ -103,48 +117,91 @@ fn eval_node(node: &Node, inputs: &dyn Inputs) -> Outcome {
         NodeKind::Number(number, unit) => Ok(good(Term::Number(*number, unit.clone()))),
         NodeKind::Tag(tag) => eval_tag(tag, inputs.input(tag)),
         NodeKind::Good(tag) => {
-            let is_good = inputs.input(tag).is_some_and(|input| input.quality == Quality::Good && input.value.is_some());
+            let is_good = inputs
+                .input(tag)
+                .is_some_and(|input| input.quality == Quality::Good && input.value.is_some());
             Ok(good(Term::Bool(is_good)))
         }
-        NodeKind::Age(tag) => Ok(good(Term::Number(inputs.input(tag).map_or(f64::INFINITY, |input| seconds(input.age)), Unit::seconds()))),
-        NodeKind::Condition(name) => Err(config_error(format!("condition {name} was not resolved"))),
+        NodeKind::Age(tag) => Ok(good(Term::Number(
+            inputs
+                .input(tag)
+                .map_or(f64::INFINITY, |input| seconds(input.age)),
+            Unit::seconds(),
+        ))),
+        NodeKind::Condition(name) => {
+            Err(config_error(format!("condition {name} was not resolved")))
+        }
         NodeKind::Named(_, inner) => eval_node(inner, inputs),
-        NodeKind::Not(inner) => eval_bool(inner, inputs).map(|(flag, quality)| Known { term: Term::Bool(!flag), quality }),
+        NodeKind::Not(inner) => eval_bool(inner, inputs).map(|(flag, quality)| Known {
+            term: Term::Bool(!flag),
+            quality,
+        }),
         NodeKind::Negate(inner) => {
             let (number, unit, quality) = eval_number(inner, inputs)?;
-            Ok(Known { term: Term::Number(-number, unit), quality })
+            Ok(Known {
+                term: Term::Number(-number, unit),
+                quality,
+            })
         }
-        NodeKind::All(operands) => eval_logic(operands.iter().map(|operand| eval_bool(operand, inputs)), false),
-        NodeKind::Any(operands) => eval_logic(operands.iter().map(|operand| eval_bool(operand, inputs)), true),
-        NodeKind::Compare(left, comparison, right) => compare(eval_node(left, inputs)?, *comparison, eval_node(right, inputs)?),
+        NodeKind::All(operands) => eval_logic(
+            operands.iter().map(|operand| eval_bool(operand, inputs)),
+            false,
+        ),
+        NodeKind::Any(operands) => eval_logic(
+            operands.iter().map(|operand| eval_bool(operand, inputs)),
+            true,
+        ),
+        NodeKind::Compare(left, comparison, right) => compare(
+            eval_node(left, inputs)?,
+            *comparison,
+            eval_node(right, inputs)?,
+        ),
         NodeKind::Chain(first, rest) => eval_chain(first, rest, inputs),
         NodeKind::Call(Function::If, arguments) => eval_if(arguments, inputs),
-        NodeKind::Call(function, arguments) if function.is_basic() => eval_call(*function, arguments, inputs),
+        NodeKind::Call(function, arguments) if function.is_basic() => {
+            eval_call(*function, arguments, inputs)
+        }
         NodeKind::Call(function, arguments) => eval_unitless(*function, arguments, inputs),
         NodeKind::Window(window) => eval_window(window, inputs),
         NodeKind::Table(x, table) => {
             let (x, _, quality) = eval_number(x, inputs)?;
-            Ok(Known { term: Term::Number(table.lookup(x).map_err(undefined)?, table.y_unit.clone()), quality })
+            Ok(Known {
+                term: Term::Number(table.lookup(x).map_err(undefined)?, table.y_unit.clone()),
+                quality,
+            })
         }
         NodeKind::Convert(inner, conversion, unit) => {
             let (number, _, quality) = eval_number(inner, inputs)?;
-            Ok(Known { term: Term::Number(conversion.apply(number), unit.clone()), quality })
+            Ok(Known {
+                term: Term::Number(conversion.apply(number), unit.clone()),
+                quality,
+            })
         }
     }
 }
 
 const fn good(term: Term) -> Known {
-    Known { term, quality: Quality::Good }
+    Known {
+        term,
+        quality: Quality::Good,
+    }
 }
 
-/// Returns the unknown result for an error that validation should have caught, or for a calculation without a result.
+/// Returns the unknown result for an error that validation should have caught, or for a calculation
+/// without a result.
 const fn config_error(reason: String) -> Unknown {
-    Unknown { quality: Quality::Bad(BadReason::Configuration), reason }
+    Unknown {
+        quality: Quality::Bad(BadReason::Configuration),
+        reason,
+    }
 }
 
 /// Returns the unknown result for a function that is undefined for its arguments.
 const fn undefined(reason: String) -> Unknown {
-    Unknown { quality: Quality::Bad(BadReason::NoValue), reason }
+    Unknown {
+        quality: Quality::Bad(BadReason::NoValue),
+        reason,
+    }
 }
 
 fn unit_error((reason, _): Mismatch) -> Unknown {
@@ -152,25 +209,49 @@ fn unit_error((reason, _): Mismatch) -> Unknown {
 }
 
 fn seconds(age: Duration) -> f64 {
-    if age == Duration::MAX { f64::INFINITY } else { age.as_secs_f64() }
+    if age == Duration::MAX {
+        f64::INFINITY
+    } else {
+        age.as_secs_f64()
+    }
 }
 
 fn eval_tag(tag: &TagPath, input: Option<Input>) -> Outcome {
-    let Some(input) = input else { return Err(config_error(format!("there is no tag {tag}"))) };
+    let Some(input) = input else {
+        return Err(config_error(format!("there is no tag {tag}")));
+    };
     match input.quality {
         Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange) => {}
-        quality => return Err(Unknown { quality, reason: format!("{tag} is {}", quality.as_str()) }),
+        quality => {
+            return Err(Unknown {
+                quality,
+                reason: format!("{tag} is {}", quality.as_str()),
+            });
+        }
     }
     let term = match input.value {
         Some(Value::Bool(flag)) => Term::Bool(flag),
         Some(Value::Text(text)) => Term::Text(text),
         Some(number) => match number.as_f64().filter(|number| number.is_finite()) {
             Some(number) => Term::Number(number, Unit::new(&input.unit)),
-            None => return Err(Unknown { quality: Quality::Bad(BadReason::Protocol), reason: format!("{tag} is not a finite number") }),
+            None => {
+                return Err(Unknown {
+                    quality: Quality::Bad(BadReason::Protocol),
+                    reason: format!("{tag} is not a finite number"),
+                });
+            }
         },
-        None => return Err(Unknown { quality: Quality::Bad(BadReason::NotYetRead), reason: format!("{tag} has no value") }),
+        None => {
+            return Err(Unknown {
+                quality: Quality::Bad(BadReason::NotYetRead),
+                reason: format!("{tag} has no value"),
+            });
+        }
     };
-    Ok(Known { term, quality: input.quality })
+    Ok(Known {
+        term,
+        quality: input.quality,
+    })
 }
 
 /// Returns the worse of two qualities, each of which is good or uncertain.
@@ -180,36 +261,54 @@ fn worse(a: Quality, b: Quality) -> Quality {
 
 fn eval_bool(node: &Node, inputs: &dyn Inputs) -> Result<(bool, Quality), Unknown> {
     match eval_node(node, inputs)? {
-        Known { term: Term::Bool(flag), quality } => Ok((flag, quality)),
+        Known {
+            term: Term::Bool(flag),
+            quality,
+        } => Ok((flag, quality)),
         _ => Err(config_error("an operand must be true or false".into())),
     }
 }
 
 fn eval_number(node: &Node, inputs: &dyn Inputs) -> Result<(f64, Unit, Quality), Unknown> {
     match eval_node(node, inputs)? {
-        Known { term: Term::Number(number, unit), quality } => Ok((number, unit, quality)),
+        Known {
+            term: Term::Number(number, unit),
+            quality,
+        } => Ok((number, unit, quality)),
         _ => Err(config_error("an operand must be a number".into())),
     }
 }
 
-/// Evaluates `and` (`decisive` is false) or `or` (`decisive` is true). One operand that equals `decisive` decides the result, and a good
-/// operand is preferred to an uncertain one. If no operand decides, the first unknown operand makes the result unknown.
-fn eval_logic(operands: impl Iterator<Item = Result<(bool, Quality), Unknown>>, decisive: bool) -> Outcome {
+/// Evaluates `and` (`decisive` is false) or `or` (`decisive` is true). One operand that equals
+/// `decisive` decides the result, and a good operand is preferred to an uncertain one. If no
+/// operand decides, the first unknown operand makes the result unknown.
+fn eval_logic(
+    operands: impl Iterator<Item = Result<(bool, Quality), Unknown>>,
+    decisive: bool,
+) -> Outcome {
     let mut uncertain = None;
     let mut unknown = None;
     let mut quality = Quality::Good;
     for operand in operands {
         match operand {
             Ok((flag, Quality::Good)) if flag == decisive => return Ok(good(Term::Bool(decisive))),
-            Ok((flag, operand_quality)) if flag == decisive => uncertain = uncertain.or(Some(operand_quality)),
+            Ok((flag, operand_quality)) if flag == decisive => {
+                uncertain = uncertain.or(Some(operand_quality))
+            }
             Ok((_, operand_quality)) => quality = worse(quality, operand_quality),
             Err(reason) => unknown = unknown.or(Some(reason)),
         }
     }
     match (uncertain, unknown) {
-        (Some(quality), _) => Ok(Known { term: Term::Bool(decisive), quality }),
+        (Some(quality), _) => Ok(Known {
+            term: Term::Bool(decisive),
+            quality,
+        }),
         (None, Some(reason)) => Err(reason),
-        (None, None) => Ok(Known { term: Term::Bool(!decisive), quality }),
+        (None, None) => Ok(Known {
+            term: Term::Bool(!decisive),
+            quality,
+        }),
     }
 }
 
@@ -218,13 +317,21 @@ fn compare(left: Known, comparison: Comparison, right: Known) -> Outcome {
     let order = match (left.term, right.term) {
         (Term::Number(l, unit), Term::Number(r, other)) => {
             let conversion = unit.conversion_from(&other).map_err(unit_error)?;
-            l.partial_cmp(&conversion.apply(r)).ok_or_else(|| config_error("an operand is NaN".into()))?
+            l.partial_cmp(&conversion.apply(r))
+                .ok_or_else(|| config_error("an operand is NaN".into()))?
         }
         (Term::Bool(l), Term::Bool(r)) if !comparison.is_ordering() => l.cmp(&r),
         (Term::Text(l), Term::Text(r)) if !comparison.is_ordering() => l.cmp(&r),
-        _ => return Err(config_error("the compared values have different types".into())),
+        _ => {
+            return Err(config_error(
+                "the compared values have different types".into(),
+            ));
+        }
     };
-    Ok(Known { term: Term::Bool(satisfies(comparison, order)), quality })
+    Ok(Known {
+        term: Term::Bool(satisfies(comparison, order)),
+        quality,
+    })
 }
 
 fn satisfies(comparison: Comparison, order: Ordering) -> bool {
@@ -244,48 +351,86 @@ fn eval_chain(first: &Node, rest: &[(Operator, Node)], inputs: &dyn Inputs) -> O
         let (right, right_unit, right_quality) = eval_number(operand, inputs)?;
         quality = worse(quality, right_quality);
         (value, unit) = match operator {
-            Operator::Add => unit.sum_unit(&right_unit, false).map(|(unit, conversion)| (value + conversion.apply(right), unit)),
-            Operator::Subtract => unit.sum_unit(&right_unit, true).map(|(unit, conversion)| (value - conversion.apply(right), unit)),
-            Operator::Multiply => unit.product_unit(&right_unit).map(|unit| (value * right, unit)),
-            Operator::Divide => unit.quotient_unit(&right_unit).map(|(unit, conversion)| (value / conversion.apply(right), unit)),
+            Operator::Add => unit
+                .sum_unit(&right_unit, false)
+                .map(|(unit, conversion)| (value + conversion.apply(right), unit)),
+            Operator::Subtract => unit
+                .sum_unit(&right_unit, true)
+                .map(|(unit, conversion)| (value - conversion.apply(right), unit)),
+            Operator::Multiply => unit
+                .product_unit(&right_unit)
+                .map(|unit| (value * right, unit)),
+            Operator::Divide => unit
+                .quotient_unit(&right_unit)
+                .map(|(unit, conversion)| (value / conversion.apply(right), unit)),
         }
         .map_err(unit_error)?;
         if !value.is_finite() {
             return Err(config_error(NOT_FINITE.into()));
         }
     }
-    Ok(Known { term: Term::Number(value, unit), quality })
+    Ok(Known {
+        term: Term::Number(value, unit),
+        quality,
+    })
 }
 
 fn eval_call(function: Function, arguments: &[Node], inputs: &dyn Inputs) -> Outcome {
     if let (Function::Between, [x, low, high]) = (function, arguments) {
-        // Evaluate `x` once and compare it with both bounds. One failed comparison decides the result.
+        // Evaluate `x` once and compare it with both bounds. One failed comparison decides the
+        // result.
         let x = eval_number(x, inputs)?;
-        let bounds = [(low, Comparison::GreaterOrEqual), (high, Comparison::LessOrEqual)];
+        let bounds = [
+            (low, Comparison::GreaterOrEqual),
+            (high, Comparison::LessOrEqual),
+        ];
         return eval_logic(
-            bounds.into_iter().map(|(bound, comparison)| compare_with_bound(&x, comparison, eval_number(bound, inputs)?)),
+            bounds.into_iter().map(|(bound, comparison)| {
+                compare_with_bound(&x, comparison, eval_number(bound, inputs)?)
+            }),
             false,
         );
     }
-    let Some((first, rest)) = arguments.split_first() else { return Err(config_error(format!("{} has no values", function.as_str()))) };
+    let Some((first, rest)) = arguments.split_first() else {
+        return Err(config_error(format!("{} has no values", function.as_str())));
+    };
     let (mut value, mut unit, mut quality) = eval_number(first, inputs)?;
     for argument in rest {
         let (right, right_unit, right_quality) = eval_number(argument, inputs)?;
-        let right = unit.conversion_from(&right_unit).map_err(unit_error)?.apply(right);
-        value = if function == Function::Min { value.min(right) } else { value.max(right) };
+        let right = unit
+            .conversion_from(&right_unit)
+            .map_err(unit_error)?
+            .apply(right);
+        value = if function == Function::Min {
+            value.min(right)
+        } else {
+            value.max(right)
+        };
         unit = if unit.is_any() { right_unit } else { unit };
         quality = worse(quality, right_quality);
     }
-    let value = if function == Function::Abs { value.abs() } else { value };
-    Ok(Known { term: Term::Number(value, unit), quality })
+    let value = if function == Function::Abs {
+        value.abs()
+    } else {
+        value
+    };
+    Ok(Known {
+        term: Term::Number(value, unit),
+        quality,
+    })
 }
 
 /// Evaluates `if`. The result does not depend on the branch that is not taken.
 fn eval_if(arguments: &[Node], inputs: &dyn Inputs) -> Outcome {
-    let [condition, yes, no] = arguments else { return Err(config_error("if needs three arguments".into())) };
+    let [condition, yes, no] = arguments else {
+        return Err(config_error("if needs three arguments".into()));
+    };
     let (is_true, condition_quality) = eval_bool(condition, inputs)?;
     let Known { term, quality } = eval_node(if is_true { yes } else { no }, inputs)?;
-    Ok(Known { term, quality: worse(condition_quality, quality) })
+    Ok(Known {
+        term,
+        quality: worse(condition_quality, quality),
+    })
 }
 
 fn eval_unitless(function: Function, arguments: &[Node], inputs: &dyn Inputs) -> Outcome {
@@ -313,31 +458,63 @@ fn eval_unitless(function: Function, arguments: &[Node], inputs: &dyn Inputs) ->
         Function::Atan2 => (x.atan2(y), "its argument is infinite"),
         Function::Asin => (x.asin(), "its argument is outside -1 to 1"),
         Function::Acos => (x.acos(), "its argument is outside -1 to 1"),
-        _ => return Err(config_error(format!("{} was not resolved", function.as_str()))),
+        _ => {
+            return Err(config_error(format!(
+                "{} was not resolved",
+                function.as_str()
+            )));
+        }
     };
     if !result.is_finite() {
-        return Err(undefined(format!("{} has no result, because {cause}", function.as_str())));
+        return Err(undefined(format!(
+            "{} has no result, because {cause}",
+            function.as_str()
+        )));
     }
-    Ok(Known { term: Term::Number(result, Unit::ANY), quality })
+    Ok(Known {
+        term: Term::Number(result, Unit::ANY),
+        quality,
+    })
 }
 
 /// Rounds halves away from zero. Negative decimals round to tens, hundreds and so on.
 fn round(x: f64, decimals: f64) -> f64 {
     let scale = 10.0_f64.powf(decimals.abs().round());
-    if decimals < 0.0 { (x / scale).round() * scale } else { (x * scale).round() / scale }
+    if decimals < 0.0 {
+        (x / scale).round() * scale
+    } else {
+        (x * scale).round() / scale
+    }
 }
 
-/// Evaluates a window. The result has the quality of the tag's current reading, so old readings cannot hide a failed input.
+/// Evaluates a window. The result has the quality of the tag's current reading, so old readings
+/// cannot hide a failed input.
 fn eval_window(window: &Window, inputs: &dyn Inputs) -> Outcome {
-    let Known { term: Term::Number(_, unit), quality } = eval_tag(&window.tag, inputs.input(&window.tag))? else {
+    let Known {
+        term: Term::Number(_, unit),
+        quality,
+    } = eval_tag(&window.tag, inputs.input(&window.tag))?
+    else {
         return Err(config_error(format!("{} is not a number", window.tag)));
     };
-    let value = inputs.window(window).map_err(|(bad, reason)| Unknown { quality: Quality::Bad(bad), reason })?;
-    Ok(Known { term: Term::Number(value, window.unit(unit)), quality })
+    let value = inputs.window(window).map_err(|(bad, reason)| Unknown {
+        quality: Quality::Bad(bad),
+        reason,
+    })?;
+    Ok(Known {
+        term: Term::Number(value, window.unit(unit)),
+        quality,
+    })
 }
 
-fn compare_with_bound(x: &(f64, Unit, Quality), comparison: Comparison, bound: (f64, Unit, Quality)) -> Result<(bool, Quality), Unknown> {
+fn compare_with_bound(
+    x: &(f64, Unit, Quality),
+    comparison: Comparison,
+    bound: (f64, Unit, Quality),
+) -> Result<(bool, Quality), Unknown> {
     let conversion = x.1.conversion_from(&bound.1).map_err(unit_error)?;
-    let order = x.0.partial_cmp(&conversion.apply(bound.0)).ok_or_else(|| config_error("an operand is NaN".into()))?;
+    let order =
+        x.0.partial_cmp(&conversion.apply(bound.0))
+            .ok_or_else(|| config_error("an operand is NaN".into()))?;
     Ok((satisfies(comparison, order), worse(x.2, bound.2)))
 }

@@ -1,7 +1,8 @@
-//! The expression of a computed tag. Its result is converted to the tag's unit, and it may use windows.
+//! The expression of a computed tag. Its result is converted to the tag's unit, and it may use
+//! windows.
 //!
-//! A formula keeps no state. The caller maintains the windows, and supplies their values through [`Inputs::window`]. It also keeps the
-//! total of an integral.
+//! A formula keeps no state. The caller maintains the windows, and supplies their values through
+//! [`Inputs::window`]. It also keeps the total of an integral.
 
 use crate::check::{self, Type};
 use crate::eval::{Evaluation, Inputs, NOT_FINITE};
@@ -19,7 +20,8 @@ use std::time::Duration;
 
 /// The shortest window. It spans two polls at the default interval.
 pub const WINDOW_MIN: Duration = Duration::from_secs(1);
-/// The longest window. A new owner reads the whole window from the history, and a day of samples takes a fraction of a second.
+/// The longest window. A new owner reads the whole window from the history, and a day of samples
+/// takes a fraction of a second.
 pub const WINDOW_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// A statistic of a tag's recent readings.
@@ -52,7 +54,11 @@ pub struct Window {
 impl Window {
     /// Returns the unit of the statistic for a tag in `unit`.
     pub(crate) fn unit(&self, unit: Unit) -> Unit {
-        if self.statistic.is_rate() { unit.per_second() } else { unit }
+        if self.statistic.is_rate() {
+            unit.per_second()
+        } else {
+            unit
+        }
     }
 }
 
@@ -67,14 +73,30 @@ pub struct Formula {
     warning: Option<Warning>,
 }
 
-/// Splits an integral into its increase in one second and its reset condition. Any other tree stays as it is.
+/// Splits an integral into its increase in one second and its reset condition. Any other tree stays
+/// as it is.
 fn split_integral(root: Node) -> (Node, Option<Node>) {
-    let NodeKind::Call(Function::Integral, arguments) = &root.kind else { return (root, None) };
-    let Some(x) = arguments.first() else { return (root, None) };
-    let node = |kind| Node { offset: x.offset, kind };
-    let increase = NodeKind::Chain(Box::new(x.clone()), vec![(Operator::Multiply, node(NodeKind::Number(1.0, Unit::seconds())))]);
+    let NodeKind::Call(Function::Integral, arguments) = &root.kind else {
+        return (root, None);
+    };
+    let Some(x) = arguments.first() else {
+        return (root, None);
+    };
+    let node = |kind| Node {
+        offset: x.offset,
+        kind,
+    };
+    let increase = NodeKind::Chain(
+        Box::new(x.clone()),
+        vec![(
+            Operator::Multiply,
+            node(NodeKind::Number(1.0, Unit::seconds())),
+        )],
+    );
     // `All` makes the checker require a condition.
-    let reset = arguments.get(1).map_or(NodeKind::Bool(false), |reset| NodeKind::All(vec![reset.clone()]));
+    let reset = arguments.get(1).map_or(NodeKind::Bool(false), |reset| {
+        NodeKind::All(vec![reset.clone()])
+    });
     (node(increase), Some(node(reset)))
 }
 
@@ -82,42 +104,79 @@ impl Formula {
     /// Parses and checks the expression of a computed tag.
     ///
     /// # Errors
-    /// Returns [`ExpressionError`] if the expression is invalid, or if its result does not have the tag's type and unit.
+    /// Returns [`ExpressionError`] if the expression is invalid, or if its result does not have the
+    /// tag's type and unit.
     pub fn new(tag: &TagSpec, site: &SiteSpec) -> Result<Self, ExpressionError> {
         Self::compile(tag, site, Rules::Level4).or_else(|error| {
-            let Ok(formula) = Self::compile(tag, site, Rules::Level3) else { return Err(error) };
-            let message = format!("this is calculated by the unit rules of version 0.3, because {}", error.message);
-            Ok(Self { warning: Some((message, error.remedy.into())), ..formula })
+            let Ok(formula) = Self::compile(tag, site, Rules::Level3) else {
+                return Err(error);
+            };
+            let message = format!(
+                "this is calculated by the unit rules of version 0.3, because {}",
+                error.message
+            );
+            Ok(Self {
+                warning: Some((message, error.remedy.into())),
+                ..formula
+            })
         })
     }
 
-    pub(crate) fn compile(tag: &TagSpec, site: &SiteSpec, rules: Rules) -> Result<Self, ExpressionError> {
-        let scope = SiteScope { site, functions: FunctionSet::All };
-        let (root, reset) = split_integral(parse_with(tag.source.expression().unwrap_or_default(), FunctionSet::All, rules)?);
-        let reset = reset.map(|root| Expression { root }.resolve(&scope)).transpose()?;
+    pub(crate) fn compile(
+        tag: &TagSpec,
+        site: &SiteSpec,
+        rules: Rules,
+    ) -> Result<Self, ExpressionError> {
+        let scope = SiteScope {
+            site,
+            functions: FunctionSet::All,
+        };
+        let (root, reset) = split_integral(parse_with(
+            tag.source.expression().unwrap_or_default(),
+            FunctionSet::All,
+            rules,
+        )?);
+        let reset = reset
+            .map(|root| Expression { root }.resolve(&scope))
+            .transpose()?;
         let unit = Unit::new(&tag.unit);
         let mut converter = Converter::new(&scope);
         let (weight, root) = match rules {
-            Rules::Level3 => inline(&root, &scope, rules).map(|root| (convert::weight_of(&root, &scope), root))?,
-            Rules::Level4 => converter.resolve(&root).map(|result| (converter.result_weight(&result, &unit), result.node))?,
+            Rules::Level3 => inline(&root, &scope, rules)
+                .map(|root| (convert::weight_of(&root, &scope), root))?,
+            Rules::Level4 => converter
+                .resolve(&root)
+                .map(|result| (converter.result_weight(&result, &unit), result.node))?,
         };
-        let error = |message: Message, remedy: Message| Err(ExpressionError::new(0, message, remedy));
-        let root = match (check::check(&root, &scope)?, tag.value_type == ValueType::Bool) {
+        let error =
+            |message: Message, remedy: Message| Err(ExpressionError::new(0, message, remedy));
+        let root = match (
+            check::check(&root, &scope)?,
+            tag.value_type == ValueType::Bool,
+        ) {
             (Type::Bool, true) => root,
             (Type::Bool, false) => return error(msg!(result_is_bool), msg!(add_type_bool)),
             (Type::Text, _) => return error(msg!(result_is_text), msg!(compute_number_or_bool)),
-            (Type::Number(_), true) => return error(msg!(result_is_number), msg!(remove_type_or_compare)),
+            (Type::Number(_), true) => {
+                return error(msg!(result_is_number), msg!(remove_type_or_compare));
+            }
             (Type::Number(result), false) if unit.is_any() && !result.is_any() => {
                 return error(msg!(result_needs_unit, result), msg!(add_unit, result));
             }
             (Type::Number(result), false) => {
-                let conversion =
-                    if rules == Rules::Level3 { result.conversion_to(&unit, weight) } else { result.si_conversion_to(&unit, weight) };
+                let conversion = if rules == Rules::Level3 {
+                    result.conversion_to(&unit, weight)
+                } else {
+                    result.si_conversion_to(&unit, weight)
+                };
                 let conversion = conversion.map_err(|(message, _)| {
                     let message = msg!(result_not_convertible, message);
                     ExpressionError::new(0, message, msg!(use_result_unit, result))
                 })?;
-                Node { offset: root.offset, kind: NodeKind::Convert(Box::new(root), conversion, Unit::ANY) }
+                Node {
+                    offset: root.offset,
+                    kind: NodeKind::Convert(Box::new(root), conversion, Unit::ANY),
+                }
             }
         };
         let expression = Expression { root };
@@ -130,16 +189,25 @@ impl Formula {
                 }
             });
         }
-        Ok(Self { expression, tags: tags.into_iter().collect(), windows, reset, warning: converter.observations.warning })
+        Ok(Self {
+            expression,
+            tags: tags.into_iter().collect(),
+            windows,
+            reset,
+            warning: converter.observations.warning,
+        })
     }
 
     /// Returns a message and a remedy if the result is probably not what the author means.
     #[must_use]
     pub fn warning(&self) -> Option<(&str, &str)> {
-        self.warning.as_ref().map(|(message, remedy)| (message.as_str(), remedy.as_str()))
+        self.warning
+            .as_ref()
+            .map(|(message, remedy)| (message.as_str(), remedy.as_str()))
     }
 
-    /// Returns whether the formula is an integral. [`Self::eval`] then returns the increase of the total in one second.
+    /// Returns whether the formula is an integral. [`Self::eval`] then returns the increase of the
+    /// total in one second.
     #[must_use]
     pub const fn is_integral(&self) -> bool {
         self.reset.is_some()
@@ -163,16 +231,23 @@ impl Formula {
         &self.windows
     }
 
-    /// Evaluates the formula. A result without a value has the worst quality of the inputs, or `bad:no_value` if the calculation is
-    /// undefined for their values.
+    /// Evaluates the formula. A result without a value has the worst quality of the inputs, or
+    /// `bad:no_value` if the calculation is undefined for their values.
     #[must_use]
     pub fn eval(&self, inputs: &dyn Inputs) -> Evaluation {
-        let unknown = |quality, reason: String| Evaluation { value: None, quality, reason: Some(reason) };
+        let unknown = |quality, reason: String| Evaluation {
+            value: None,
+            quality,
+            reason: Some(reason),
+        };
         let no_value = Quality::Bad(BadReason::NoValue);
         let result = self.expression.eval(inputs);
         let is_infinite = matches!(result.value, Some(Value::F64(number)) if !number.is_finite());
         if is_infinite || result.reason.as_deref() == Some(NOT_FINITE) {
-            return unknown(no_value, "division by zero, or a result that is too large".into());
+            return unknown(
+                no_value,
+                "division by zero, or a result that is too large".into(),
+            );
         }
         if result.value.is_some() || matches!(result.quality, Quality::Bad(_)) {
             return result;
@@ -180,7 +255,8 @@ impl Formula {
         // The evaluation stopped at a stale input, but a later input may be bad.
         let if_bad = |tag: &TagPath| {
             let quality = inputs.input(tag)?.quality;
-            matches!(quality, Quality::Bad(_)).then(|| unknown(quality, format!("{tag} is {}", quality.as_str())))
+            matches!(quality, Quality::Bad(_))
+                .then(|| unknown(quality, format!("{tag} is {}", quality.as_str())))
         };
         self.tags.iter().find_map(if_bad).unwrap_or(result)
     }

@@ -1,4 +1,5 @@
-//! An expression language for conditions over tags: `cryo/chiller-1/temperature > 25 degC and not hall/door/open`.
+//! An expression language for conditions over tags: `cryo/chiller-1/temperature > 25 degC and not
+//! hall/door/open`.
 //!
 //! ```text
 //! text ── parse ─► Expression ── resolve (inline named conditions) ─► check (types, units) ─► eval (inputs) ─► Evaluation
@@ -22,17 +23,22 @@
 //! | `mean(tag, 5 min)`, `rate`, `counter_rate`, `window_min`, `window_max` | statistics over a window; only in a [`Formula`] |
 //! | `integral(x)`, `integral(x, reset)` | a running total; only as a whole [`Formula`] |
 //!
-//! Names may contain `-` and paths contain `/`, so the operators `-` and `/` need spaces around them next to a name.
+//! Names may contain `-` and paths contain `/`, so the operators `-` and `/` need spaces around
+//! them next to a name.
 //!
-//! **Three-valued logic.** A bad, stale or missing input makes every subexpression that depends on it unknown. So does a division by zero.
-//! `and` and `or` still have a result if a known operand decides it: `false and unknown` is false, and `true or unknown` is true. Otherwise
-//! the result is unknown: [`Evaluation::value`] is `None`, and [`Evaluation::reason`] names the input. `good` and `age` are always known.
+//! **Three-valued logic.** A bad, stale or missing input makes every subexpression that depends on
+//! it unknown. So does a division by zero. `and` and `or` still have a result if a known operand
+//! decides it: `false and unknown` is false, and `true or unknown` is true. Otherwise the result is
+//! unknown: [`Evaluation::value`] is `None`, and [`Evaluation::reason`] names the input. `good` and
+//! `age` are always known.
 //!
-//! **Units.** A number without a unit is compatible with every unit. Units of the same dimension are converted (25 mbar < 1 bar). A unit
-//! that is not recognized is compatible only with itself. See [`Unit`] for temperatures.
+//! **Units.** A number without a unit is compatible with every unit. Units of the same dimension
+//! are converted (25 mbar < 1 bar). A unit that is not recognized is compatible only with itself.
+//! See [`Unit`] for temperatures.
 //!
-//! **Cost.** An expression has at most [`TEXT_LEN_MAX`] bytes, [`NODES_MAX`] syntax nodes and [`DEPTH_MAX`] levels of nesting. There are no
-//! loops, and an evaluation visits each node at most once.
+//! **Cost.** An expression has at most [`TEXT_LEN_MAX`] bytes, [`NODES_MAX`] syntax nodes and
+//! [`DEPTH_MAX`] levels of nesting. There are no loops, and an evaluation visits each node at most
+//! once.
 //!
 //! This crate does not depend on clocks, networks, alarms or interlocks.
 
@@ -82,25 +88,37 @@ impl Expression {
     /// Parses, resolves and type-checks a boolean expression. The result is ready for evaluation.
     ///
     /// # Errors
-    /// Returns [`ExpressionError`] if [`Expression::parse`], [`Expression::resolve`] or [`Expression::check`] fails, or if the expression
-    /// is not boolean.
+    /// Returns [`ExpressionError`] if [`Expression::parse`], [`Expression::resolve`] or
+    /// [`Expression::check`] fails, or if the expression is not boolean.
     pub fn condition(text: &str, scope: &dyn Scope) -> Result<Self, ExpressionError> {
         Rules::Level4.or_earlier(|rules| Self::condition_with(text, scope, rules))
     }
 
-    fn condition_with(text: &str, scope: &dyn Scope, rules: Rules) -> Result<Self, ExpressionError> {
-        let resolved = Self { root: parse::parse_with(text, scope.functions(), rules)? }.resolve_with(scope, rules)?;
+    fn condition_with(
+        text: &str,
+        scope: &dyn Scope,
+        rules: Rules,
+    ) -> Result<Self, ExpressionError> {
+        let resolved = Self {
+            root: parse::parse_with(text, scope.functions(), rules)?,
+        }
+        .resolve_with(scope, rules)?;
         match check::check(&resolved.root, scope)? {
             Type::Bool => Ok(resolved),
-            other => Err(ExpressionError::new(resolved.root.offset, msg!(condition_is_not_bool, other), other.remedy_for_bool())),
+            other => Err(ExpressionError::new(
+                resolved.root.offset,
+                msg!(condition_is_not_bool, other),
+                other.remedy_for_bool(),
+            )),
         }
     }
 
     /// Returns the expression with its named conditions inlined.
     ///
     /// # Errors
-    /// Returns [`ExpressionError`] if a condition does not exist, cannot be parsed or is part of a cycle, which the message lists. Also
-    /// fails if the result exceeds [`RESOLVED_NODES_MAX`] or [`RESOLVED_DEPTH_MAX`], or if types or units are incompatible.
+    /// Returns [`ExpressionError`] if a condition does not exist, cannot be parsed or is part of a
+    /// cycle, which the message lists. Also fails if the result exceeds [`RESOLVED_NODES_MAX`] or
+    /// [`RESOLVED_DEPTH_MAX`], or if types or units are incompatible.
     pub fn resolve(&self, scope: &dyn Scope) -> Result<Self, ExpressionError> {
         self.resolve_with(scope, Rules::Level4)
     }
@@ -116,25 +134,28 @@ impl Expression {
     /// Checks types and units, and returns the type of the result.
     ///
     /// # Errors
-    /// Returns [`ExpressionError`] if a tag does not exist, if types or units are incompatible, or if [`Expression::resolve`] fails.
+    /// Returns [`ExpressionError`] if a tag does not exist, if types or units are incompatible, or
+    /// if [`Expression::resolve`] fails.
     pub fn check(&self, scope: &dyn Scope) -> Result<Type, ExpressionError> {
         check::check(&self.resolve(scope)?.root, scope)
     }
 
-    /// Evaluates the expression. This never fails and keeps no state, so the same inputs give the same result. A named condition that
-    /// [`Expression::resolve`] has not inlined is unknown.
+    /// Evaluates the expression. This never fails and keeps no state, so the same inputs give the
+    /// same result. A named condition that [`Expression::resolve`] has not inlined is unknown.
     #[must_use]
     pub fn eval(&self, inputs: &dyn Inputs) -> Evaluation {
         eval::eval(&self.root, inputs)
     }
 
-    /// Returns the referenced tags, sorted and without duplicates. Includes the tags of named conditions only after they are inlined.
+    /// Returns the referenced tags, sorted and without duplicates. Includes the tags of named
+    /// conditions only after they are inlined.
     #[must_use]
     pub fn tags(&self) -> Vec<TagPath> {
         self.root.tags().into_iter().collect()
     }
 
-    /// Returns the named conditions that are referenced but not inlined, sorted and without duplicates.
+    /// Returns the named conditions that are referenced but not inlined, sorted and without
+    /// duplicates.
     #[must_use]
     pub fn conditions(&self) -> Vec<Name> {
         let mut names = BTreeSet::new();

@@ -1,4 +1,5 @@
-//! The syntax tree. A chain of `and`, `or`, sums or products is one node with many operands, so only nesting adds depth.
+//! The syntax tree. A chain of `and`, `or`, sums or products is one node with many operands, so
+//! only nesting adds depth.
 
 use crate::formula::Window;
 use crate::table::Table;
@@ -128,7 +129,9 @@ impl Function {
             Self::Atan2,
             Self::Integral,
         ];
-        functions.into_iter().find(|function| function.as_str() == name)
+        functions
+            .into_iter()
+            .find(|function| function.as_str() == name)
     }
 
     /// Returns whether every feature level has the function.
@@ -136,7 +139,8 @@ impl Function {
         matches!(self, Self::Abs | Self::Min | Self::Max | Self::Between)
     }
 
-    /// Returns whether the arguments and the result are numbers without a unit, once the conversions are inserted.
+    /// Returns whether the arguments and the result are numbers without a unit, once the
+    /// conversions are inserted.
     pub(crate) const fn is_unitless(self) -> bool {
         !self.is_basic() && !matches!(self, Self::If | Self::Number | Self::Integral)
     }
@@ -173,7 +177,17 @@ impl Function {
         match (self, count) {
             (Self::Abs | Self::Sqrt | Self::Exp | Self::Ln | Self::Log10, 1)
             | (Self::Min | Self::Max, 2..)
-            | (Self::Floor | Self::Ceil | Self::Sin | Self::Cos | Self::Tan | Self::Asin | Self::Acos | Self::Atan, 1)
+            | (
+                Self::Floor
+                | Self::Ceil
+                | Self::Sin
+                | Self::Cos
+                | Self::Tan
+                | Self::Asin
+                | Self::Acos
+                | Self::Atan,
+                1,
+            )
             | (Self::Round | Self::Integral, 1 | 2)
             | (Self::Pow | Self::Number | Self::Atan2, 2)
             | (Self::Between | Self::If, 3) => None,
@@ -182,9 +196,17 @@ impl Function {
             (Self::Max, _) => Some(msg!(usage_max)),
             (Self::Between, _) => Some(msg!(usage_between)),
             (Self::Sqrt | Self::Exp | Self::Ln | Self::Log10, _) => Some(msg!(usage_one_number)),
-            (Self::Floor | Self::Ceil | Self::Sin | Self::Cos | Self::Tan | Self::Asin | Self::Acos | Self::Atan, _) => {
-                Some(msg!(usage_one_number))
-            }
+            (
+                Self::Floor
+                | Self::Ceil
+                | Self::Sin
+                | Self::Cos
+                | Self::Tan
+                | Self::Asin
+                | Self::Acos
+                | Self::Atan,
+                _,
+            ) => Some(msg!(usage_one_number)),
             (Self::Round, _) => Some(msg!(usage_round)),
             (Self::Atan2, _) => Some(msg!(usage_atan2)),
             (Self::Integral, _) => Some(msg!(usage_integral)),
@@ -200,7 +222,11 @@ impl Node {
     pub(crate) fn tags(&self) -> BTreeSet<TagPath> {
         let mut tags = BTreeSet::new();
         self.visit(&mut |node| {
-            if let NodeKind::Tag(tag) | NodeKind::Good(tag) | NodeKind::Age(tag) | NodeKind::Window(Window { tag, .. }) = &node.kind {
+            if let NodeKind::Tag(tag)
+            | NodeKind::Good(tag)
+            | NodeKind::Age(tag)
+            | NodeKind::Window(Window { tag, .. }) = &node.kind
+            {
                 tags.insert(tag.clone());
             }
         });
@@ -219,7 +245,9 @@ impl Node {
             NodeKind::All(operands) | NodeKind::Any(operands) | NodeKind::Call(_, operands) => {
                 operands.iter().for_each(|operand| operand.visit(visitor))
             }
-            NodeKind::Compare(left, _, right) => [left, right].into_iter().for_each(|side| side.visit(visitor)),
+            NodeKind::Compare(left, _, right) => [left, right]
+                .into_iter()
+                .for_each(|side| side.visit(visitor)),
             NodeKind::Chain(first, rest) => {
                 first.visit(visitor);
                 rest.iter().for_each(|(_, operand)| operand.visit(visitor));

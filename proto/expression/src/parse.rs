@@ -1,4 +1,5 @@
-//! Recursive descent parser. Precedence from lowest to highest: `or`, `and`, `not`, comparison, sum, product, negation.
+//! Recursive descent parser. Precedence from lowest to highest: `or`, `and`, `not`, comparison,
+//! sum, product, negation.
 
 use crate::error::ExpressionError;
 use crate::formula::{Statistic, WINDOW_MAX, WINDOW_MIN, Window};
@@ -9,13 +10,14 @@ use crate::unit::Unit;
 use labkeeper_model::{Name, TagPath, msg};
 use std::time::Duration;
 
-/// Maximum length of an expression in bytes. Other texts in the site configuration have the same limit, about one paragraph.
+/// Maximum length of an expression in bytes. Other texts in the site configuration have the same
+/// limit, about one paragraph.
 pub const TEXT_LEN_MAX: usize = 2_000;
-/// Maximum number of syntax nodes in one expression. Each takes well under a microsecond, so an evaluation takes less than a tenth of the
-/// shortest poll interval.
+/// Maximum number of syntax nodes in one expression. Each takes well under a microsecond, so an
+/// evaluation takes less than a tenth of the shortest poll interval.
 pub const NODES_MAX: usize = 200;
-/// Maximum nesting of parentheses, functions and unary operators. Handwritten expressions need no more, and each level uses a few stack
-/// frames.
+/// Maximum nesting of parentheses, functions and unary operators. Handwritten expressions need no
+/// more, and each level uses a few stack frames.
 pub const DEPTH_MAX: usize = 20;
 
 /// Reserved words, which cannot be a unit or a name.
@@ -24,7 +26,8 @@ const KEYWORDS: [&str; 6] = ["and", "or", "not", "true", "false", "condition"];
 /// The functions that an expression may call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FunctionSet {
-    /// The functions of conditions below feature level 3: `abs`, `min`, `max`, `between`, `good` and `age`.
+    /// The functions of conditions below feature level 3: `abs`, `min`, `max`, `between`, `good`
+    /// and `age`.
     Basic,
     /// The functions of conditions from feature level 3: all except windows and `integral`.
     Stateless,
@@ -32,7 +35,8 @@ pub enum FunctionSet {
     All,
 }
 
-/// The version of the language. The state machine must accept and reject the same expressions as the other nodes of its feature level.
+/// The version of the language. The state machine must accept and reject the same expressions as
+/// the other nodes of its feature level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rules {
     /// Up to feature level 3.
@@ -42,9 +46,19 @@ pub enum Rules {
 }
 
 impl Rules {
-    /// Compiles with these rules, or else with those of level 3, so that a stored expression stays valid.
-    pub(crate) fn or_earlier<T>(self, compile: impl Fn(Self) -> Result<T, ExpressionError>) -> Result<T, ExpressionError> {
-        compile(self).or_else(|error| if self == Self::Level3 { Err(error) } else { compile(Self::Level3).map_err(|_| error) })
+    /// Compiles with these rules, or else with those of level 3, so that a stored expression stays
+    /// valid.
+    pub(crate) fn or_earlier<T>(
+        self,
+        compile: impl Fn(Self) -> Result<T, ExpressionError>,
+    ) -> Result<T, ExpressionError> {
+        compile(self).or_else(|error| {
+            if self == Self::Level3 {
+                Err(error)
+            } else {
+                compile(Self::Level3).map_err(|_| error)
+            }
+        })
     }
 }
 
@@ -54,25 +68,52 @@ pub(crate) fn parse(text: &str) -> Result<Node, ExpressionError> {
 }
 
 /// Parses a complete expression that may call `functions`.
-pub(crate) fn parse_with(text: &str, functions: FunctionSet, rules: Rules) -> Result<Node, ExpressionError> {
+pub(crate) fn parse_with(
+    text: &str,
+    functions: FunctionSet,
+    rules: Rules,
+) -> Result<Node, ExpressionError> {
     if text.len() > TEXT_LEN_MAX {
-        return Err(ExpressionError::new(0, msg!(too_many_bytes, text.len(), TEXT_LEN_MAX), msg!(split_into_named_conditions)));
+        return Err(ExpressionError::new(
+            0,
+            msg!(too_many_bytes, text.len(), TEXT_LEN_MAX),
+            msg!(split_into_named_conditions),
+        ));
     }
-    let mut parser = Parser { tokens: tokenize(text)?, next: 0, end: text.len(), nodes: 0, depth: 0, functions, rules };
-    let parsed = parser.or_expr().and_then(|root| match parser.tokens.get(parser.next) {
-        None => Ok(root),
-        Some(extra) => Err(ExpressionError::new(extra.offset, msg!(text_after_expression), msg!(add_operator))),
-    });
+    let mut parser = Parser {
+        tokens: tokenize(text)?,
+        next: 0,
+        end: text.len(),
+        nodes: 0,
+        depth: 0,
+        functions,
+        rules,
+    };
+    let parsed = parser
+        .or_expr()
+        .and_then(|root| match parser.tokens.get(parser.next) {
+            None => Ok(root),
+            Some(extra) => Err(ExpressionError::new(
+                extra.offset,
+                msg!(text_after_expression),
+                msg!(add_operator),
+            )),
+        });
     // The errors of level 3 are stored, so they cannot change.
     parsed.map_err(|error| match parser.tokens.iter().find_map(power_sign) {
-        Some(offset) if rules == Rules::Level4 => ExpressionError::new(offset, msg!(no_power_operator), msg!(use_pow)),
+        Some(offset) if rules == Rules::Level4 => {
+            ExpressionError::new(offset, msg!(no_power_operator), msg!(use_pow))
+        }
         _ => error,
     })
 }
 
-/// Returns the position of a `^` that is meant as an operator. In a unit such as `m^2`, it follows a name that is no tag.
+/// Returns the position of a `^` that is meant as an operator. In a unit such as `m^2`, it follows
+/// a name that is no tag.
 fn power_sign(spanned: &SpannedToken) -> Option<usize> {
-    let Token::Word(word) = &spanned.token else { return None };
+    let Token::Word(word) = &spanned.token else {
+        return None;
+    };
     let (base, _) = word.split_once('^')?;
     (base.is_empty() || TagPath::parse(base).is_ok()).then_some(spanned.offset + base.len())
 }
@@ -126,13 +167,22 @@ impl Parser {
 
     fn comparison(&mut self) -> Result<Node, ExpressionError> {
         let left = self.sum()?;
-        let Some(comparison) = self.take_comparison() else { return Ok(left) };
+        let Some(comparison) = self.take_comparison() else {
+            return Ok(left);
+        };
         let right = self.sum()?;
         let offset = self.offset();
         if self.take_comparison().is_some() {
-            return Err(ExpressionError::new(offset, msg!(chained_comparison), msg!(use_between)));
+            return Err(ExpressionError::new(
+                offset,
+                msg!(chained_comparison),
+                msg!(use_between),
+            ));
         }
-        self.node(left.offset, NodeKind::Compare(Box::new(left), comparison, Box::new(right)))
+        self.node(
+            left.offset,
+            NodeKind::Compare(Box::new(left), comparison, Box::new(right)),
+        )
     }
 
     fn take_comparison(&mut self) -> Option<Comparison> {
@@ -154,7 +204,11 @@ impl Parser {
         self.chain(&["*", "/"], Self::unary)
     }
 
-    fn chain(&mut self, operators: &[&str], operand: fn(&mut Self) -> Result<Node, ExpressionError>) -> Result<Node, ExpressionError> {
+    fn chain(
+        &mut self,
+        operators: &[&str],
+        operand: fn(&mut Self) -> Result<Node, ExpressionError>,
+    ) -> Result<Node, ExpressionError> {
         let first = operand(self)?;
         let mut rest = Vec::new();
         while let Some(symbol) = self.take(operators) {
@@ -166,7 +220,11 @@ impl Parser {
             };
             rest.push((operator, operand(self)?));
         }
-        if rest.is_empty() { Ok(first) } else { self.node(first.offset, NodeKind::Chain(Box::new(first), rest)) }
+        if rest.is_empty() {
+            Ok(first)
+        } else {
+            self.node(first.offset, NodeKind::Chain(Box::new(first), rest))
+        }
     }
 
     fn unary(&mut self) -> Result<Node, ExpressionError> {
@@ -180,7 +238,11 @@ impl Parser {
 
     fn primary(&mut self) -> Result<Node, ExpressionError> {
         let Some(SpannedToken { offset, token }) = self.tokens.get(self.next).cloned() else {
-            return Err(ExpressionError::new(self.end, msg!(expression_is_incomplete), msg!(complete_expression)));
+            return Err(ExpressionError::new(
+                self.end,
+                msg!(expression_is_incomplete),
+                msg!(complete_expression),
+            ));
         };
         self.next += 1;
         match token {
@@ -195,8 +257,16 @@ impl Parser {
                 self.expect_close_paren()?;
                 Ok(inner)
             }
-            Token::Symbol(symbol) => Err(ExpressionError::new(offset, msg!(value_expected, format!("{symbol:?}")), msg!(put_value_there))),
-            Token::Bracketed(_) => Err(ExpressionError::new(offset, msg!(unit_has_no_number), msg!(put_unit_after_number))),
+            Token::Symbol(symbol) => Err(ExpressionError::new(
+                offset,
+                msg!(value_expected, format!("{symbol:?}")),
+                msg!(put_value_there),
+            )),
+            Token::Bracketed(_) => Err(ExpressionError::new(
+                offset,
+                msg!(unit_has_no_number),
+                msg!(put_unit_after_number),
+            )),
         }
     }
 
@@ -219,12 +289,18 @@ impl Parser {
             "true" => self.node(offset, NodeKind::Bool(true)),
             "false" => self.node(offset, NodeKind::Bool(false)),
             "condition" => self.condition_ref(offset),
-            _ if KEYWORDS.contains(&word) => {
-                Err(ExpressionError::new(offset, msg!(value_expected, format!("{word:?}")), msg!(put_operand_on_each_side)))
-            }
+            _ if KEYWORDS.contains(&word) => Err(ExpressionError::new(
+                offset,
+                msg!(value_expected, format!("{word:?}")),
+                msg!(put_operand_on_each_side),
+            )),
             _ => match TagPath::parse(word) {
                 Ok(path) => self.node(offset, NodeKind::Tag(path)),
-                Err(_) => Err(ExpressionError::new(offset, msg!(invalid_tag_path, format!("{word:?}")), msg!(operand_syntax))),
+                Err(_) => Err(ExpressionError::new(
+                    offset,
+                    msg!(invalid_tag_path, format!("{word:?}")),
+                    msg!(operand_syntax),
+                )),
             },
         }
     }
@@ -235,7 +311,11 @@ impl Parser {
             _ => None,
         };
         let Some(name) = name else {
-            return Err(ExpressionError::new(offset, msg!(condition_name_is_missing), msg!(usage_condition)));
+            return Err(ExpressionError::new(
+                offset,
+                msg!(condition_name_is_missing),
+                msg!(usage_condition),
+            ));
         };
         self.next += 1;
         self.node(offset, NodeKind::Condition(name))
@@ -251,13 +331,16 @@ impl Parser {
         match word {
             "window_min" if is_level_4 => return self.window(offset, word, Statistic::Min),
             "window_max" if is_level_4 => return self.window(offset, word, Statistic::Max),
-            "counter_rate" if is_level_4 => return self.window(offset, word, Statistic::CounterRate),
+            "counter_rate" if is_level_4 => {
+                return self.window(offset, word, Statistic::CounterRate);
+            }
             "mean" if !is_basic => return self.window(offset, word, Statistic::Mean),
             "rate" if !is_basic => return self.window(offset, word, Statistic::Rate),
             "table" if !is_basic => return self.table(offset),
             _ => {}
         }
-        let function = Function::parse(word).or_else(|| Function::parse_level_4(word).filter(|_| is_level_4));
+        let function =
+            Function::parse(word).or_else(|| Function::parse_level_4(word).filter(|_| is_level_4));
         let Some(function) = function.filter(|function| function.is_basic() || !is_basic) else {
             let remedy = if is_basic {
                 msg!(basic_functions)
@@ -266,15 +349,27 @@ impl Parser {
             } else {
                 msg!(level_3_functions)
             };
-            return Err(ExpressionError::new(offset, msg!(unknown_function, format!("{word:?}")), remedy));
+            return Err(ExpressionError::new(
+                offset,
+                msg!(unknown_function, format!("{word:?}")),
+                remedy,
+            ));
         };
         let mut arguments = vec![self.nested(Self::or_expr)?];
         while self.take(&[","]).is_some() {
-            arguments.push(if function == Function::Number { self.unit_argument()? } else { self.nested(Self::or_expr)? });
+            arguments.push(if function == Function::Number {
+                self.unit_argument()?
+            } else {
+                self.nested(Self::or_expr)?
+            });
         }
         self.expect_close_paren()?;
         if let Some(remedy) = function.arity_hint(arguments.len()) {
-            return Err(ExpressionError::new(offset, msg!(wrong_argument_count, function.as_str(), arguments.len()), remedy));
+            return Err(ExpressionError::new(
+                offset,
+                msg!(wrong_argument_count, function.as_str(), arguments.len()),
+                remedy,
+            ));
         }
         self.node(offset, NodeKind::Call(function, arguments))
     }
@@ -284,53 +379,96 @@ impl Parser {
         let offset = self.offset();
         let unit = self.unit();
         if unit.is_any() {
-            return Err(ExpressionError::new(offset, msg!(unit_is_missing), msg!(example_number_call)));
+            return Err(ExpressionError::new(
+                offset,
+                msg!(unit_is_missing),
+                msg!(example_number_call),
+            ));
         }
         self.node(offset, NodeKind::Number(1.0, unit))
     }
 
     /// Parses a number with an optional sign and unit.
     fn constant(&mut self) -> Option<(f64, Unit)> {
-        let sign = if self.take(&["-"]).is_some() { -1.0 } else { 1.0 };
-        let Token::Number(number) = self.tokens.get(self.next)?.token else { return None };
+        let sign = if self.take(&["-"]).is_some() {
+            -1.0
+        } else {
+            1.0
+        };
+        let Token::Number(number) = self.tokens.get(self.next)?.token else {
+            return None;
+        };
         self.next += 1;
         Some((sign * number, self.unit()))
     }
 
-    /// Parses the arguments of `table`. The points do not count as nodes, so only the length of the text limits them.
+    /// Parses the arguments of `table`. The points do not count as nodes, so only the length of the
+    /// text limits them.
     fn table(&mut self, offset: usize) -> Result<Node, ExpressionError> {
         let x = self.nested(Self::or_expr)?;
         let mut constants = Vec::new();
         while self.take(&[","]).is_some() {
-            let error = ExpressionError::new(self.offset(), msg!(points_of_table_must_be_constants), msg!(write_number_there));
+            let error = ExpressionError::new(
+                self.offset(),
+                msg!(points_of_table_must_be_constants),
+                msg!(write_number_there),
+            );
             constants.push(self.constant().ok_or(error)?);
         }
         self.expect_close_paren()?;
-        let table = Table::new(&constants).map_err(|(message, remedy)| ExpressionError::new(offset, message, remedy))?;
+        let table = Table::new(&constants)
+            .map_err(|(message, remedy)| ExpressionError::new(offset, message, remedy))?;
         self.node(offset, NodeKind::Table(Box::new(x), Box::new(table)))
     }
 
-    /// Parses the arguments of a window. The first must be a tag, because a new owner refills the window from that tag's history.
-    fn window(&mut self, offset: usize, word: &str, statistic: Statistic) -> Result<Node, ExpressionError> {
+    /// Parses the arguments of a window. The first must be a tag, because a new owner refills the
+    /// window from that tag's history.
+    fn window(
+        &mut self,
+        offset: usize,
+        word: &str,
+        statistic: Statistic,
+    ) -> Result<Node, ExpressionError> {
         if self.functions != FunctionSet::All {
-            return Err(ExpressionError::new(offset, msg!(only_in_computed_tag, word), msg!(define_computed_tag)));
+            return Err(ExpressionError::new(
+                offset,
+                msg!(only_in_computed_tag, word),
+                msg!(define_computed_tag),
+            ));
         }
         let NodeKind::Tag(tag) = self.nested(Self::or_expr)?.kind else {
             let message = msg!(first_argument_must_be_tag, word);
-            return Err(ExpressionError::new(offset, message, msg!(move_to_computed_tag)));
+            return Err(ExpressionError::new(
+                offset,
+                message,
+                msg!(move_to_computed_tag),
+            ));
         };
         let comma = self.take(&[","]);
         let length_offset = self.offset();
         let length = comma
             .and_then(|_| self.constant())
-            .and_then(|(number, unit)| Duration::try_from_secs_f64(number * unit.seconds_per_unit()?).ok())
+            .and_then(|(number, unit)| {
+                Duration::try_from_secs_f64(number * unit.seconds_per_unit()?).ok()
+            })
             .filter(|length| (WINDOW_MIN..=WINDOW_MAX).contains(length));
         let Some(length) = length else {
             let remedy = msg!(example_window, word, tag);
-            return Err(ExpressionError::new(length_offset, msg!(window_out_of_range), remedy));
+            return Err(ExpressionError::new(
+                length_offset,
+                msg!(window_out_of_range),
+                remedy,
+            ));
         };
         self.expect_close_paren()?;
-        self.node(offset, NodeKind::Window(Window { statistic, tag, length }))
+        self.node(
+            offset,
+            NodeKind::Window(Window {
+                statistic,
+                tag,
+                length,
+            }),
+        )
     }
 
     /// Parses a call of `good` or `age`, whose argument is a tag path and not a value.
@@ -340,24 +478,46 @@ impl Parser {
             _ => None,
         };
         let Some(tag) = tag else {
-            return Err(ExpressionError::new(self.offset(), msg!(function_needs_tag, word), msg!(usage_tag_function, word)));
+            return Err(ExpressionError::new(
+                self.offset(),
+                msg!(function_needs_tag, word),
+                msg!(usage_tag_function, word),
+            ));
         };
         self.next += 1;
         self.expect_close_paren()?;
-        self.node(offset, if word == "good" { NodeKind::Good(tag) } else { NodeKind::Age(tag) })
+        self.node(
+            offset,
+            if word == "good" {
+                NodeKind::Good(tag)
+            } else {
+                NodeKind::Age(tag)
+            },
+        )
     }
 
     fn expect_close_paren(&mut self) -> Result<(), ExpressionError> {
         let offset = self.offset();
-        self.take(&[")"])
-            .map(|_| ())
-            .ok_or_else(|| ExpressionError::new(offset, msg!(closing_parenthesis_is_missing), msg!(add_closing_parenthesis)))
+        self.take(&[")"]).map(|_| ()).ok_or_else(|| {
+            ExpressionError::new(
+                offset,
+                msg!(closing_parenthesis_is_missing),
+                msg!(add_closing_parenthesis),
+            )
+        })
     }
 
-    fn nested(&mut self, inner: fn(&mut Self) -> Result<Node, ExpressionError>) -> Result<Node, ExpressionError> {
+    fn nested(
+        &mut self,
+        inner: fn(&mut Self) -> Result<Node, ExpressionError>,
+    ) -> Result<Node, ExpressionError> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(ExpressionError::new(self.offset(), msg!(nested_too_deep, DEPTH_MAX), msg!(split_into_named_conditions)));
+            return Err(ExpressionError::new(
+                self.offset(),
+                msg!(nested_too_deep, DEPTH_MAX),
+                msg!(split_into_named_conditions),
+            ));
         }
         let node = inner(self);
         self.depth -= 1;
@@ -367,14 +527,20 @@ impl Parser {
     fn node(&mut self, offset: usize, kind: NodeKind) -> Result<Node, ExpressionError> {
         self.nodes += 1;
         if self.nodes > NODES_MAX {
-            return Err(ExpressionError::new(offset, msg!(too_many_parts, NODES_MAX), msg!(split_into_named_conditions)));
+            return Err(ExpressionError::new(
+                offset,
+                msg!(too_many_parts, NODES_MAX),
+                msg!(split_into_named_conditions),
+            ));
         }
         Ok(Node { offset, kind })
     }
 
     /// Returns the byte position of the next token.
     fn offset(&self) -> usize {
-        self.tokens.get(self.next).map_or(self.end, |spanned| spanned.offset)
+        self.tokens
+            .get(self.next)
+            .map_or(self.end, |spanned| spanned.offset)
     }
 
     fn is_next(&self, wanted: &[&str]) -> bool {

@@ -2,7 +2,16 @@ use super::*;
 
 /// Renders a tree with parentheses around every node that has several operands.
 fn render(node: &Node) -> String {
-    let join = |separator: &str, operands: &[Node]| format!("({})", operands.iter().map(render).collect::<Vec<_>>().join(separator));
+    let join = |separator: &str, operands: &[Node]| {
+        format!(
+            "({})",
+            operands
+                .iter()
+                .map(render)
+                .collect::<Vec<_>>()
+                .join(separator)
+        )
+    };
     match &node.kind {
         NodeKind::Number(number, unit) if unit.is_any() => number.to_string(),
         NodeKind::Number(number, unit) => format!("{number} {unit}"),
@@ -11,10 +20,17 @@ fn render(node: &Node) -> String {
         NodeKind::Negate(inner) => format!("-{}", render(inner)),
         NodeKind::All(operands) => join(" and ", operands),
         NodeKind::Any(operands) => join(" or ", operands),
-        NodeKind::Call(function, operands) => format!("{}{}", function.as_str(), join(", ", operands)),
-        NodeKind::Compare(left, comparison, right) => format!("({} {comparison:?} {})", render(left), render(right)),
+        NodeKind::Call(function, operands) => {
+            format!("{}{}", function.as_str(), join(", ", operands))
+        }
+        NodeKind::Compare(left, comparison, right) => {
+            format!("({} {comparison:?} {})", render(left), render(right))
+        }
         NodeKind::Chain(first, rest) => {
-            let rest: String = rest.iter().map(|(operator, operand)| format!(" {operator:?} {}", render(operand))).collect();
+            let rest: String = rest
+                .iter()
+                .map(|(operator, operand)| format!(" {operator:?} {}", render(operand)))
+                .collect();
             format!("({}{rest})", render(first))
         }
         NodeKind::Condition(name) => format!("condition {name}"),
@@ -23,20 +39,33 @@ fn render(node: &Node) -> String {
 }
 
 fn check(text: &str, expected: &str) {
-    assert_eq!(parse(text).map(|node| render(&node)).as_deref(), Ok(expected), "{text}");
+    assert_eq!(
+        parse(text).map(|node| render(&node)).as_deref(),
+        Ok(expected),
+        "{text}"
+    );
 }
 
 #[test]
 fn operators_follow_their_precedence() {
-    check("a/b/c > 25 degC and not d/e/f", "((a/b/c Greater 25 degC) and not d/e/f)");
+    check(
+        "a/b/c > 25 degC and not d/e/f",
+        "((a/b/c Greater 25 degC) and not d/e/f)",
+    );
     check("a/b/c || d/e/f && g/h/i", "(a/b/c or (d/e/f and g/h/i))");
     check("(a/b/c or d/e/f) and g/h/i", "((a/b/c or d/e/f) and g/h/i)");
     check("1 + 2 * 3 - -4", "(1 Add (2 Multiply 3) Subtract -4)");
     check("not a/b/c == d/e/f", "not (a/b/c Equal d/e/f)");
     check("!a/b/c = true", "not (a/b/c Equal Bool(true))");
-    check("condition cold and between(a/b/c, 1 bar, 2 bar)", "(condition cold and between(a/b/c, 1 bar, 2 bar))");
+    check(
+        "condition cold and between(a/b/c, 1 bar, 2 bar)",
+        "(condition cold and between(a/b/c, 1 bar, 2 bar))",
+    );
     check("age(a/b/c) < 5 min", "(Age(\"a/b/c\") Less 5 min)");
-    check("min(1 min, 30 s) > 3 [kg m2]", "(min(1 min, 30 s) Greater 3 kg m2)");
+    check(
+        "min(1 min, 30 s) > 3 [kg m2]",
+        "(min(1 min, 30 s) Greater 3 kg m2)",
+    );
 }
 
 #[test]
@@ -57,7 +86,13 @@ fn syntax_errors_report_their_offset() {
         ("condition", 0),
         ("[bar] 5", 0),
     ] {
-        assert_eq!(parse(text).map(|node| render(&node)).map_err(|error| error.offset), Err(offset), "{text:?}");
+        assert_eq!(
+            parse(text)
+                .map(|node| render(&node))
+                .map_err(|error| error.offset),
+            Err(offset),
+            "{text:?}"
+        );
     }
 }
 
@@ -78,7 +113,18 @@ fn size_and_nesting_depth_are_limited() {
 #[test]
 fn power_sign_is_answered_with_pow() {
     for (text, offset) in [("10^(a/b/c)", 2), ("a/b/c^2", 5), ("(a/b/c + 1) ^ 2", 12)] {
-        assert_eq!(parse(text), Err(ExpressionError::new(offset, msg!(no_power_operator), msg!(use_pow))), "{text}");
+        assert_eq!(
+            parse(text),
+            Err(ExpressionError::new(
+                offset,
+                msg!(no_power_operator),
+                msg!(use_pow)
+            )),
+            "{text}"
+        );
     }
-    assert_eq!(parse("2 m^2 +").map_err(|error| error.message), Err(msg!(expression_is_incomplete)));
+    assert_eq!(
+        parse("2 m^2 +").map_err(|error| error.message),
+        Err(msg!(expression_is_incomplete))
+    );
 }

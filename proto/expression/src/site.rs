@@ -1,16 +1,20 @@
-//! Validates all expressions of a site configuration, and resolves the tags and conditions that they refer to.
+//! Validates all expressions of a site configuration, and resolves the tags and conditions that
+//! they refer to.
 
 use crate::check::{Scope, Type};
 use crate::unit::Unit;
 use crate::{Expression, ExpressionError, Formula, FunctionSet, Rules};
-use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, Labels, Problem, Severity, SiteSpec, TagSpec, ValueType};
+use labkeeper_model::site::{
+    AlarmKind, AlarmSpec, DeviceSpec, Labels, Problem, Severity, SiteSpec, TagSpec, ValueType,
+};
 use labkeeper_model::{Message, Name, TagPath, msg};
 use std::collections::BTreeMap;
 
-/// Maximum number of computed tags in a site. It is ten times the design target, and bounds the time that validation takes.
+/// Maximum number of computed tags in a site. It is ten times the design target, and bounds the
+/// time that validation takes.
 pub const COMPUTED_TAGS_MAX: usize = 10_000;
-/// Maximum length of a chain of computed tags that read each other. Each link to another segment adds a poll of delay, and each link uses
-/// some stack frames.
+/// Maximum length of a chain of computed tags that read each other. Each link to another segment
+/// adds a poll of delay, and each link uses some stack frames.
 pub const CHAIN_MAX: usize = 10;
 
 impl Scope for SiteSpec {
@@ -24,11 +28,15 @@ impl Scope for SiteSpec {
     }
 
     fn labels(&self, tag: &TagPath) -> Option<&Labels> {
-        Self::tag(self, tag).map(|(_, spec)| &spec.labels).filter(|labels| !labels.is_empty())
+        Self::tag(self, tag)
+            .map(|(_, spec)| &spec.labels)
+            .filter(|labels| !labels.is_empty())
     }
 
     fn condition(&self, name: &Name) -> Option<&str> {
-        self.conditions.get(name).map(|condition| condition.expr.as_str())
+        self.conditions
+            .get(name)
+            .map(|condition| condition.expr.as_str())
     }
 
     fn formula(&self, tag: &TagPath) -> Option<&str> {
@@ -64,8 +72,9 @@ impl Scope for SiteScope<'_> {
     }
 }
 
-/// Returns the errors in a site's expressions: first those of conditions, then interlocks, then alarms, then computed tags.
-/// `labkeeper_model::site::check` validates the rest of the configuration.
+/// Returns the errors in a site's expressions: first those of conditions, then interlocks, then
+/// alarms, then computed tags. `labkeeper_model::site::check` validates the rest of the
+/// configuration.
 #[must_use]
 pub fn check_site(site: &SiteSpec) -> Vec<Problem> {
     check_site_with(site, FunctionSet::Stateless, Rules::Level4)
@@ -77,7 +86,9 @@ pub fn check_site_with(site: &SiteSpec, functions: FunctionSet, rules: Rules) ->
     let scope = SiteScope { site, functions };
     let mut problems = Vec::new();
     let mut check_expr = |path: &[&str], text: &str| {
-        if let Err(error) = rules.or_earlier(|rules| Expression::condition_with(text, &scope, rules)) {
+        if let Err(error) =
+            rules.or_earlier(|rules| Expression::condition_with(text, &scope, rules))
+        {
             problems.push(problem(path, text, error));
         }
     };
@@ -85,14 +96,28 @@ pub fn check_site_with(site: &SiteSpec, functions: FunctionSet, rules: Rules) ->
         check_expr(&["conditions", name.as_str(), "expr"], &condition.expr);
     }
     for (name, interlock) in &site.interlocks {
-        check_expr(&["interlocks", name.as_str(), "require"], &interlock.require);
+        check_expr(
+            &["interlocks", name.as_str(), "require"],
+            &interlock.require,
+        );
     }
     for (device, spec) in &site.devices {
         for (tag, spec) in &spec.tags {
             for (index, alarm) in spec.alarms.iter().enumerate() {
                 let index = index.to_string();
                 for (key, text) in expressions(alarm) {
-                    check_expr(&["devices", device.as_str(), "tags", tag.as_str(), "alarms", &index, key], text);
+                    check_expr(
+                        &[
+                            "devices",
+                            device.as_str(),
+                            "tags",
+                            tag.as_str(),
+                            "alarms",
+                            &index,
+                            key,
+                        ],
+                        text,
+                    );
                 }
             }
         }
@@ -105,7 +130,12 @@ fn check_computed(site: &SiteSpec, rules: Rules) -> Vec<Problem> {
     let computed: Vec<_> = site.computed_tags().collect();
     if computed.len() > COMPUTED_TAGS_MAX {
         let message = msg!(too_many_computed_tags, computed.len(), COMPUTED_TAGS_MAX);
-        return vec![Problem { severity: Severity::Error, path: vec!["devices".into()], message, remedy: msg!(remove_some_of_them) }];
+        return vec![Problem {
+            severity: Severity::Error,
+            path: vec!["devices".into()],
+            message,
+            remedy: msg!(remove_some_of_them),
+        }];
     }
     let mut problems = Vec::new();
     let mut formulas = BTreeMap::new();
@@ -117,22 +147,43 @@ fn check_computed(site: &SiteSpec, rules: Rules) -> Vec<Problem> {
             }
             Err(error) => {
                 let key = ["devices", path.device(), "tags", path.tag(), "expr"];
-                problems.push(problem(&key, tag.source.expression().unwrap_or_default(), error));
+                problems.push(problem(
+                    &key,
+                    tag.source.expression().unwrap_or_default(),
+                    error,
+                ));
             }
         }
     }
-    let mut chains = Chains { formulas: &formulas, lengths: BTreeMap::new(), path: Vec::new() };
+    let mut chains = Chains {
+        formulas: &formulas,
+        lengths: BTreeMap::new(),
+        path: Vec::new(),
+    };
     problems.extend(formulas.keys().find_map(|tag| chains.length(tag).err()));
     problems
 }
 
 /// Checks that the inputs of a computed tag are read, and that its windows get enough readings.
-fn check_inputs(site: &SiteSpec, (path, device, tag): (&TagPath, &DeviceSpec, &TagSpec), formula: &Formula) -> Option<Problem> {
-    let is_write_only = |input: &&TagPath| site.tag(input).is_some_and(|(_, spec)| !spec.access.is_readable());
+fn check_inputs(
+    site: &SiteSpec,
+    (path, device, tag): (&TagPath, &DeviceSpec, &TagSpec),
+    formula: &Formula,
+) -> Option<Problem> {
+    let is_write_only = |input: &&TagPath| {
+        site.tag(input)
+            .is_some_and(|(_, spec)| !spec.access.is_readable())
+    };
     if let Some(input) = formula.tags().iter().find(is_write_only) {
-        return Some(formula_problem(path, msg!(input_is_write_only, input), msg!(use_readable_tag)));
+        return Some(formula_problem(
+            path,
+            msg!(input_is_write_only, input),
+            msg!(use_readable_tag),
+        ));
     }
-    if formula.is_integral() && (tag.on_request || tag.record.is_none_or(|record| record.deadband != 0.0)) {
+    if formula.is_integral()
+        && (tag.on_request || tag.record.is_none_or(|record| record.deadband != 0.0))
+    {
         let message = msg!(integral_needs_history);
         return Some(formula_problem(path, message, msg!(record_integral)));
     }
@@ -142,7 +193,9 @@ fn check_inputs(site: &SiteSpec, (path, device, tag): (&TagPath, &DeviceSpec, &T
             let message = msg!(window_needs_polling, window.tag);
             return Some(formula_problem(path, message, msg!(poll_both_tags)));
         }
-        let poll = device.poll_interval(tag).max(input_device.poll_interval(input));
+        let poll = device
+            .poll_interval(tag)
+            .max(input_device.poll_interval(input));
         (window.length < poll.saturating_mul(2)).then(|| {
             let message = msg!(window_too_short, window.length, window.tag, poll);
             formula_problem(path, message, msg!(choose_longer_window))
@@ -162,16 +215,33 @@ impl<'a> Chains<'a> {
     /// Returns the number of computed tags in the longest chain that starts at `tag`.
     fn length(&mut self, tag: &'a TagPath) -> Result<usize, Problem> {
         let formulas = self.formulas;
-        let Some(formula) = formulas.get(tag) else { return Ok(0) };
+        let Some(formula) = formulas.get(tag) else {
+            return Ok(0);
+        };
         if self.path.contains(&tag) {
-            let cycle: Vec<&str> = self.path.iter().copied().skip_while(|other| *other != tag).chain([tag]).map(TagPath::as_str).collect();
+            let cycle: Vec<&str> = self
+                .path
+                .iter()
+                .copied()
+                .skip_while(|other| *other != tag)
+                .chain([tag])
+                .map(TagPath::as_str)
+                .collect();
             let message = msg!(computed_tag_cycle, cycle.join(" -> "));
-            return Err(formula_problem(tag, message, msg!(remove_one_of_these_references)));
+            return Err(formula_problem(
+                tag,
+                message,
+                msg!(remove_one_of_these_references),
+            ));
         }
         let known = self.lengths.get(tag).copied();
         if self.path.len() + known.unwrap_or(1) > CHAIN_MAX {
             let message = msg!(computed_chain_too_long, CHAIN_MAX);
-            return Err(formula_problem(tag, message, msg!(combine_some_of_their_expressions)));
+            return Err(formula_problem(
+                tag,
+                message,
+                msg!(combine_some_of_their_expressions),
+            ));
         }
         if let Some(length) = known {
             return Ok(length);
@@ -188,8 +258,15 @@ impl<'a> Chains<'a> {
 }
 
 fn formula_problem(tag: &TagPath, message: Message, remedy: Message) -> Problem {
-    let path = ["devices", tag.device(), "tags", tag.tag(), "expr"].map(str::to_owned).to_vec();
-    Problem { severity: Severity::Error, path, message, remedy }
+    let path = ["devices", tag.device(), "tags", tag.tag(), "expr"]
+        .map(str::to_owned)
+        .to_vec();
+    Problem {
+        severity: Severity::Error,
+        path,
+        message,
+        remedy,
+    }
 }
 
 /// Returns the expressions of an alarm, each with its configuration key.
@@ -198,16 +275,31 @@ fn expressions(alarm: &AlarmSpec) -> impl Iterator<Item = (&'static str, &str)> 
         AlarmKind::Expression { source } => Some(("expr", source.as_str())),
         _ => None,
     };
-    raised.into_iter().chain(alarm.suppress_when.as_deref().map(|text| ("suppress_when", text)))
+    raised.into_iter().chain(
+        alarm
+            .suppress_when
+            .as_deref()
+            .map(|text| ("suppress_when", text)),
+    )
 }
 
 fn problem(path: &[&str], text: &str, error: ExpressionError) -> Problem {
     // Quote enough text from the error's position to identify the place.
-    let excerpt: String = text.get(error.offset..).unwrap_or_default().chars().take(24).collect();
+    let excerpt: String = text
+        .get(error.offset..)
+        .unwrap_or_default()
+        .chars()
+        .take(24)
+        .collect();
     let message = if excerpt.is_empty() {
         msg!(at_end_of_expression, error.message)
     } else {
         msg!(at_excerpt, error.message, format!("{excerpt:?}"))
     };
-    Problem { severity: Severity::Error, path: path.iter().map(|key| (*key).to_owned()).collect(), message, remedy: error.remedy }
+    Problem {
+        severity: Severity::Error,
+        path: path.iter().map(|key| (*key).to_owned()).collect(),
+        message,
+        remedy: error.remedy,
+    }
 }

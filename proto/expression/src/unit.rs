@@ -1,12 +1,15 @@
-//! Units of measurement for tags and numbers: a fixed table of common lab units, grouped by dimension.
+//! Units of measurement for tags and numbers: a fixed table of common lab units, grouped by
+//! dimension.
 //!
-//! **Temperatures.** Converting an absolute temperature needs an offset, but converting a temperature difference does not. `t > 298 K`
-//! converts with the offset if `t` is in degC. Sums and differences of temperatures must use one unit. The result of a subtraction may be
-//! either an absolute temperature or a difference. It can therefore be compared with any value in the same unit, but in another unit only
-//! with a difference.
+//! **Temperatures.** Converting an absolute temperature needs an offset, but converting a
+//! temperature difference does not. `t > 298 K` converts with the offset if `t` is in degC. Sums
+//! and differences of temperatures must use one unit. The result of a subtraction may be either an
+//! absolute temperature or a difference. It can therefore be compared with any value in the same
+//! unit, but in another unit only with a difference.
 //!
-//! The table is frozen, because the state machine validates older feature levels with it. `si.rs` adds prefixes and compound units. The
-//! result of `rate` converts to any unit that is written as a unit per time, such as `K/min`.
+//! The table is frozen, because the state machine validates older feature levels with it. `si.rs`
+//! adds prefixes and compound units. The result of `rate` converts to any unit that is written as a
+//! unit per time, such as `K/min`.
 
 use crate::si::{SiUnit, split_prefix};
 use labkeeper_model::{Message, msg, text_arguments};
@@ -21,7 +24,10 @@ enum UnitKind {
     /// No unit. Compatible with every unit.
     Any,
     /// A unit from the table.
-    Known { row: &'static Row, is_difference: bool },
+    Known {
+        row: &'static Row,
+        is_difference: bool,
+    },
     /// A unit that is not in the table. Compatible only with itself.
     Custom(String),
     /// The change of a unit per second. Only `rate` has this unit.
@@ -64,14 +70,30 @@ struct Row {
 }
 
 const fn row(names: &'static [&'static str], dimension: Dimension, scale: f64) -> Row {
-    Row { names, dimension, scale, offset: 0.0 }
+    Row {
+        names,
+        dimension,
+        scale,
+        offset: 0.0,
+    }
 }
 
-/// Sources: The International System of Units, 9th edition (BIPM). Torr (101325/760 Pa) and psi follow NIST SP 811, B.8. Standard flow
-/// (sccm) is an amount of gas per time, not a volume per time. Rotational speed is a separate dimension from frequency.
+/// Sources: The International System of Units, 9th edition (BIPM). Torr (101325/760 Pa) and psi
+/// follow NIST SP 811, B.8. Standard flow (sccm) is an amount of gas per time, not a volume per
+/// time. Rotational speed is a separate dimension from frequency.
 static TABLE: &[Row] = &[
-    Row { names: &["degC", "°C"], dimension: Dimension::Temperature, scale: 1.0, offset: 273.15 },
-    Row { names: &["degF", "°F"], dimension: Dimension::Temperature, scale: 5.0 / 9.0, offset: 459.67 * 5.0 / 9.0 },
+    Row {
+        names: &["degC", "°C"],
+        dimension: Dimension::Temperature,
+        scale: 1.0,
+        offset: 273.15,
+    },
+    Row {
+        names: &["degF", "°F"],
+        dimension: Dimension::Temperature,
+        scale: 5.0 / 9.0,
+        offset: 459.67 * 5.0 / 9.0,
+    },
     row(&["K"], Dimension::Temperature, 1.0),
     row(&["mK"], Dimension::Temperature, 1e-3),
     row(&["Pa"], Dimension::Pressure, 1.0),
@@ -157,15 +179,24 @@ pub(crate) struct Conversion {
 }
 
 impl Conversion {
-    pub(crate) const IDENTITY: Self = Self { from: (1.0, 0.0), to: (1.0, 0.0) };
+    pub(crate) const IDENTITY: Self = Self {
+        from: (1.0, 0.0),
+        to: (1.0, 0.0),
+    };
 
     const fn scale(from: &Row, to: &Row) -> Self {
-        Self { from: (from.scale, 0.0), to: (to.scale, 0.0) }
+        Self {
+            from: (from.scale, 0.0),
+            to: (to.scale, 0.0),
+        }
     }
 
     /// Returns the conversion between two units with these scales.
     pub(crate) const fn ratio(from: f64, to: f64) -> Self {
-        Self { from: (from, 0.0), to: (to, 0.0) }
+        Self {
+            from: (from, 0.0),
+            to: (to, 0.0),
+        }
     }
 
     pub(crate) fn factor(self) -> f64 {
@@ -174,7 +205,11 @@ impl Conversion {
 
     /// Converts a number. If both units are the same, returns it without rounding.
     pub(crate) fn apply(self, number: f64) -> f64 {
-        if self.from == self.to { number } else { (number * self.from.0 + self.from.1 - self.to.1) / self.to.0 }
+        if self.from == self.to {
+            number
+        } else {
+            (number * self.from.0 + self.from.1 - self.to.1) / self.to.0
+        }
     }
 }
 
@@ -185,7 +220,8 @@ impl Unit {
     /// No unit.
     pub(crate) const ANY: Self = Self(UnitKind::Any);
 
-    /// Looks up the unit that follows a number or is configured for a tag. An empty text means no unit.
+    /// Looks up the unit that follows a number or is configured for a tag. An empty text means no
+    /// unit.
     #[must_use]
     pub fn new(text: &str) -> Self {
         match text {
@@ -194,7 +230,13 @@ impl Unit {
                 TABLE
                     .iter()
                     .find(|row| row.names.contains(&text))
-                    .map_or_else(|| UnitKind::Custom(text.to_owned()), |row| UnitKind::Known { row, is_difference: false }),
+                    .map_or_else(
+                        || UnitKind::Custom(text.to_owned()),
+                        |row| UnitKind::Known {
+                            row,
+                            is_difference: false,
+                        },
+                    ),
             ),
         }
     }
@@ -217,7 +259,9 @@ impl Unit {
     pub(crate) fn kelvins(&self) -> Option<(f64, f64)> {
         match &self.0 {
             UnitKind::Known { row, .. } if self.is_temperature() => Some((row.scale, row.offset)),
-            UnitKind::Custom(name) => split_prefix(name).filter(|(_, rest)| *rest == "K").map(|(scale, _)| (scale, 0.0)),
+            UnitKind::Custom(name) => split_prefix(name)
+                .filter(|(_, rest)| *rest == "K")
+                .map(|(scale, _)| (scale, 0.0)),
             _ => None,
         }
     }
@@ -229,7 +273,9 @@ impl Unit {
 
     /// Returns a unit of the table as a multiple of a unit that `si.rs` defines.
     pub(crate) fn definition(&self) -> Option<(f64, &'static str)> {
-        let UnitKind::Known { row, .. } = self.0 else { return None };
+        let UnitKind::Known { row, .. } = self.0 else {
+            return None;
+        };
         let base = match row.dimension {
             Dimension::Angle => return Some((row.scale.to_radians(), "rad")),
             Dimension::Current => "A",
@@ -255,23 +301,34 @@ impl Unit {
         Some((row.scale, base))
     }
 
-    /// Converts an amount, such as a total, to `target`. Returns `None` if the units measure different quantities.
+    /// Converts an amount, such as a total, to `target`. Returns `None` if the units measure
+    /// different quantities.
     #[must_use]
     pub fn convert_amount(&self, amount: f64, target: &Self) -> Option<f64> {
-        self.si_conversion_to(target, Some(0.0)).ok().map(|conversion| conversion.apply(amount))
+        self.si_conversion_to(target, Some(0.0))
+            .ok()
+            .map(|conversion| conversion.apply(amount))
     }
 
     /// Like [`Self::conversion_to`], with all prefixes and compound units.
-    pub(crate) fn si_conversion_to(&self, target: &Self, weight: Option<f64>) -> Result<Conversion, Mismatch> {
+    pub(crate) fn si_conversion_to(
+        &self,
+        target: &Self,
+        weight: Option<f64>,
+    ) -> Result<Conversion, Mismatch> {
         let through_si = || {
             if self.has_offset() || target.has_offset() {
                 let (from, to, weight) = (self.kelvins()?, target.kelvins()?, weight?);
-                return Some(Conversion { from: (from.0, from.1 * weight), to: (to.0, to.1 * weight) });
+                return Some(Conversion {
+                    from: (from.0, from.1 * weight),
+                    to: (to.0, to.1 * weight),
+                });
             }
             let (from, to) = (SiUnit::of(self)?, SiUnit::of(target)?);
             (from.exponents == to.exponents).then_some(Conversion::ratio(from.scale, to.scale))
         };
-        self.conversion_to(target, weight).or_else(|mismatch| through_si().ok_or(mismatch))
+        self.conversion_to(target, weight)
+            .or_else(|mismatch| through_si().ok_or(mismatch))
     }
 
     /// Returns the same unit, marked as the unit of a difference or of an absolute value.
@@ -302,7 +359,9 @@ impl Unit {
         };
         match &self.0 {
             UnitKind::Any => None,
-            UnitKind::Known { row, .. } if row.dimension == Dimension::Frequency => Some((Self::ANY, row.scale.recip())),
+            UnitKind::Known { row, .. } if row.dimension == Dimension::Frequency => {
+                Some((Self::ANY, row.scale.recip()))
+            }
             UnitKind::Known { row, .. } => row.names.iter().copied().find_map(split),
             UnitKind::Custom(name) => split(name),
             UnitKind::Rate(numerator) => Some(((**numerator).clone(), 1.0)),
@@ -316,63 +375,117 @@ impl Unit {
         if to.is_any() != from.is_any() {
             return None;
         }
-        let numerator = to.with_difference(true).conversion_from(&from.with_difference(true)).ok()?;
-        Some(Conversion { from: (numerator.from.0 * to_seconds, 0.0), to: (numerator.to.0 * from_seconds, 0.0) })
+        let numerator = to
+            .with_difference(true)
+            .conversion_from(&from.with_difference(true))
+            .ok()?;
+        Some(Conversion {
+            from: (numerator.from.0 * to_seconds, 0.0),
+            to: (numerator.to.0 * from_seconds, 0.0),
+        })
     }
 
-    /// Returns the conversion from this unit to `target`. `weight` is the weight of a temperature, which `convert.rs` explains.
-    pub(crate) fn conversion_to(&self, target: &Self, weight: Option<f64>) -> Result<Conversion, Mismatch> {
+    /// Returns the conversion from this unit to `target`. `weight` is the weight of a temperature,
+    /// which `convert.rs` explains.
+    pub(crate) fn conversion_to(
+        &self,
+        target: &Self,
+        weight: Option<f64>,
+    ) -> Result<Conversion, Mismatch> {
         match (&self.0, &target.0) {
-            (UnitKind::Known { row: from, .. }, UnitKind::Known { row: to, .. }) if self.is_temperature() && target.is_temperature() => {
+            (UnitKind::Known { row: from, .. }, UnitKind::Known { row: to, .. })
+                if self.is_temperature() && target.is_temperature() =>
+            {
                 match weight {
                     _ if from.offset == to.offset => Ok(Conversion::scale(from, to)),
-                    Some(weight) => Ok(Conversion { from: (from.scale, from.offset * weight), to: (to.scale, to.offset * weight) }),
-                    None => Err((msg!(ambiguous_temperature_value, self, target), msg!(use_one_unit_throughout))),
+                    Some(weight) => Ok(Conversion {
+                        from: (from.scale, from.offset * weight),
+                        to: (to.scale, to.offset * weight),
+                    }),
+                    None => Err((
+                        msg!(ambiguous_temperature_value, self, target),
+                        msg!(use_one_unit_throughout),
+                    )),
                 }
             }
-            _ => target.conversion_from(self).or_else(|mismatch| target.rate_conversion_from(self).ok_or(mismatch)),
+            _ => target
+                .conversion_from(self)
+                .or_else(|mismatch| target.rate_conversion_from(self).ok_or(mismatch)),
         }
     }
 
     /// Returns the conversion from `right` to this unit, for comparing two numbers.
     pub(crate) fn conversion_from(&self, right: &Self) -> Result<Conversion, Mismatch> {
-        let has_rate = [self, right].iter().any(|unit| matches!(unit.0, UnitKind::Rate(_)));
+        let has_rate = [self, right]
+            .iter()
+            .any(|unit| matches!(unit.0, UnitKind::Rate(_)));
         if has_rate && let Some(conversion) = self.rate_conversion_from(right) {
             return Ok(conversion);
         }
         match (&self.0, &right.0) {
             (UnitKind::Any, _) | (_, UnitKind::Any) => Ok(Conversion::IDENTITY),
-            (UnitKind::Custom(left), UnitKind::Custom(right)) if left == right => Ok(Conversion::IDENTITY),
+            (UnitKind::Custom(left), UnitKind::Custom(right)) if left == right => {
+                Ok(Conversion::IDENTITY)
+            }
             (
-                UnitKind::Known { row: left, is_difference: left_is_delta },
-                UnitKind::Known { row: right, is_difference: right_is_delta },
+                UnitKind::Known {
+                    row: left,
+                    is_difference: left_is_delta,
+                },
+                UnitKind::Known {
+                    row: right,
+                    is_difference: right_is_delta,
+                },
             ) if left.dimension == right.dimension => {
                 if left == right {
                     Ok(Conversion::IDENTITY)
-                } else if left.dimension != Dimension::Temperature || (*left_is_delta && *right_is_delta) {
+                } else if left.dimension != Dimension::Temperature
+                    || (*left_is_delta && *right_is_delta)
+                {
                     Ok(Conversion::scale(right, left))
                 } else if *left_is_delta || *right_is_delta {
                     Err(ambiguous_temperature(left, right))
                 } else {
-                    Ok(Conversion { from: (right.scale, right.offset), to: (left.scale, left.offset) })
+                    Ok(Conversion {
+                        from: (right.scale, right.offset),
+                        to: (left.scale, left.offset),
+                    })
                 }
             }
-            _ => Err((msg!(incompatible_units, self, right), msg!(use_same_dimension))),
+            _ => Err((
+                msg!(incompatible_units, self, right),
+                msg!(use_same_dimension),
+            )),
         }
     }
 
-    /// Returns the unit of a sum or difference, and the conversion of the right operand to that unit.
-    pub(crate) fn sum_unit(&self, right: &Self, is_subtraction: bool) -> Result<(Self, Conversion), Mismatch> {
+    /// Returns the unit of a sum or difference, and the conversion of the right operand to that
+    /// unit.
+    pub(crate) fn sum_unit(
+        &self,
+        right: &Self,
+        is_subtraction: bool,
+    ) -> Result<(Self, Conversion), Mismatch> {
         let conversion = self.conversion_from(right)?;
         let unit = match (&self.0, &right.0) {
             (UnitKind::Any, _) => right.clone(),
-            (UnitKind::Known { row, is_difference: left_is_delta }, UnitKind::Known { row: other, is_difference: right_is_delta })
-                if row.dimension == Dimension::Temperature =>
-            {
+            (
+                UnitKind::Known {
+                    row,
+                    is_difference: left_is_delta,
+                },
+                UnitKind::Known {
+                    row: other,
+                    is_difference: right_is_delta,
+                },
+            ) if row.dimension == Dimension::Temperature => {
                 if row != other && !(*left_is_delta && *right_is_delta) {
                     return Err(ambiguous_temperature(row, other));
                 }
-                Self(UnitKind::Known { row, is_difference: is_subtraction || (*left_is_delta && *right_is_delta) })
+                Self(UnitKind::Known {
+                    row,
+                    is_difference: is_subtraction || (*left_is_delta && *right_is_delta),
+                })
             }
             _ => self.clone(),
         };
@@ -384,7 +497,10 @@ impl Unit {
         match (&self.0, &right.0) {
             (_, UnitKind::Any) => Ok(self.clone()),
             (UnitKind::Any, _) => Ok(right.clone()),
-            _ => Err((msg!(unsupported_product, self, right), msg!(multiply_by_unitless_number))),
+            _ => Err((
+                msg!(unsupported_product, self, right),
+                msg!(multiply_by_unitless_number),
+            )),
         }
     }
 
@@ -392,12 +508,27 @@ impl Unit {
     pub(crate) fn quotient_unit(&self, right: &Self) -> Result<(Self, Conversion), Mismatch> {
         match (&self.0, &right.0) {
             (_, UnitKind::Any) => Ok((self.clone(), Conversion::IDENTITY)),
-            (UnitKind::Known { row, is_difference: left_is_delta }, UnitKind::Known { is_difference: right_is_delta, .. })
-                if row.dimension == Dimension::Temperature && !(*left_is_delta && *right_is_delta) =>
+            (
+                UnitKind::Known {
+                    row,
+                    is_difference: left_is_delta,
+                },
+                UnitKind::Known {
+                    is_difference: right_is_delta,
+                    ..
+                },
+            ) if row.dimension == Dimension::Temperature
+                && !(*left_is_delta && *right_is_delta) =>
             {
-                Err((msg!(temperature_ratio), msg!(divide_differences_of_temperatures)))
+                Err((
+                    msg!(temperature_ratio),
+                    msg!(divide_differences_of_temperatures),
+                ))
             }
-            (UnitKind::Any, _) => Err((msg!(unsupported_quotient, right), msg!(divide_by_unitless_number))),
+            (UnitKind::Any, _) => Err((
+                msg!(unsupported_quotient, right),
+                msg!(divide_by_unitless_number),
+            )),
             _ => Ok((Self::ANY, self.conversion_from(right)?)),
         }
     }
@@ -405,7 +536,10 @@ impl Unit {
 
 fn ambiguous_temperature(left: &Row, right: &Row) -> Mismatch {
     let [left, right] = [left, right].map(|row| row.names.first().copied().unwrap_or_default());
-    (msg!(temperature_zeros_differ, left, right), msg!(write_in_one_unit))
+    (
+        msg!(temperature_zeros_differ, left, right),
+        msg!(write_in_one_unit),
+    )
 }
 
 text_arguments!(Unit);
@@ -414,7 +548,9 @@ impl fmt::Display for Unit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             UnitKind::Any => f.write_str("a number without a unit"),
-            UnitKind::Known { row, .. } => f.write_str(row.names.first().copied().unwrap_or_default()),
+            UnitKind::Known { row, .. } => {
+                f.write_str(row.names.first().copied().unwrap_or_default())
+            }
             UnitKind::Custom(text) => f.write_str(text),
             UnitKind::Rate(numerator) if numerator.is_any() => f.write_str("1/s"),
             UnitKind::Rate(numerator) => write!(f, "{numerator}/s"),
@@ -428,25 +564,45 @@ mod tests {
 
     /// Converts `number` between two units, or returns `None` if they are incompatible.
     fn convert(number: f64, from: &str, to: &str) -> Option<f64> {
-        Unit::new(to).conversion_from(&Unit::new(from)).ok().map(|conversion| conversion.apply(number))
+        Unit::new(to)
+            .conversion_from(&Unit::new(from))
+            .ok()
+            .map(|conversion| conversion.apply(number))
     }
 
     #[test]
     fn units_convert_only_within_a_dimension() {
         assert_eq!(convert(1.0, "bar", "mbar"), Some(1_000.0));
-        assert_eq!(convert(760.0, "Torr", "kPa").map(|kpa| (kpa * 1e9).round() / 1e9), Some(101.325));
+        assert_eq!(
+            convert(760.0, "Torr", "kPa").map(|kpa| (kpa * 1e9).round() / 1e9),
+            Some(101.325)
+        );
         assert_eq!(convert(2.0, "min", "s"), Some(120.0));
         assert_eq!(convert(1.0, "bar", "degC"), None);
-        assert_eq!(convert(1.0, "sccm", "l/min"), None, "an amount of gas is not a volume");
+        assert_eq!(
+            convert(1.0, "sccm", "l/min"),
+            None,
+            "an amount of gas is not a volume"
+        );
         assert_eq!(convert(5.0, "widgets", "widgets"), Some(5.0));
         assert_eq!(convert(5.0, "widgets", "gadgets"), None);
-        assert_eq!(convert(5.0, "", "gadgets"), Some(5.0), "a number without a unit is compatible with every unit");
+        assert_eq!(
+            convert(5.0, "", "gadgets"),
+            Some(5.0),
+            "a number without a unit is compatible with every unit"
+        );
     }
 
     #[test]
     fn temperatures_are_compared_with_their_offset() {
-        assert_eq!(convert(300.0, "K", "degC").map(|c| (c * 1e6).round() / 1e6), Some(26.85));
-        assert_eq!(convert(212.0, "degF", "°C").map(|c| (c * 1e6).round() / 1e6), Some(100.0));
+        assert_eq!(
+            convert(300.0, "K", "degC").map(|c| (c * 1e6).round() / 1e6),
+            Some(26.85)
+        );
+        assert_eq!(
+            convert(212.0, "degF", "°C").map(|c| (c * 1e6).round() / 1e6),
+            Some(100.0)
+        );
     }
 
     #[test]
@@ -454,12 +610,23 @@ mod tests {
         let [degc, kelvin] = ["degC", "K"].map(Unit::new);
         let (difference, _) = degc.sum_unit(&degc, true).expect("one unit");
         assert!(difference.conversion_from(&degc).is_ok());
-        assert!(difference.conversion_from(&kelvin).is_err(), "5 K may be a temperature or a difference");
+        assert!(
+            difference.conversion_from(&kelvin).is_err(),
+            "5 K may be a temperature or a difference"
+        );
         let (in_kelvin, _) = kelvin.sum_unit(&kelvin, true).expect("one unit");
-        assert_eq!(difference.conversion_from(&in_kelvin).map(|conversion| conversion.apply(5.0)), Ok(5.0));
+        assert_eq!(
+            difference
+                .conversion_from(&in_kelvin)
+                .map(|conversion| conversion.apply(5.0)),
+            Ok(5.0)
+        );
         assert!(degc.sum_unit(&kelvin, false).is_err());
         assert!(degc.quotient_unit(&degc).is_err());
-        assert_eq!(difference.quotient_unit(&in_kelvin).map(|(unit, _)| unit), Ok(Unit::ANY));
+        assert_eq!(
+            difference.quotient_unit(&in_kelvin).map(|(unit, _)| unit),
+            Ok(Unit::ANY)
+        );
     }
 
     #[test]

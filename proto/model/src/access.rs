@@ -1,12 +1,15 @@
-//! Authorization: permissions, the roles that bundle them, and grants of either on the site or on a scope.
+//! Authorization: permissions, the roles that bundle them, and grants of either on the site or on a
+//! scope.
 //!
-//! A grant is written `operator`, `operator@segment/cryo` or `acknowledge@device/pump`. This module does not know about users or tokens.
+//! A grant is written `operator`, `operator@segment/cryo` or `acknowledge@device/pump`. This module
+//! does not know about users or tokens.
 
 use crate::Scope;
 use crate::site::SiteSpec;
 use std::fmt;
 
-/// Maximum number of grants per user or token, because each authorization check scans them all. Use a group to cover more devices.
+/// Maximum number of grants per user or token, because each authorization check scans them all. Use
+/// a group to cover more devices.
 pub const GRANTS_MAX: usize = 16;
 
 /// A permission. Permissions are ordered, and each role has all permissions up to a certain one.
@@ -25,7 +28,13 @@ pub enum Permission {
 }
 
 impl Permission {
-    pub const ALL: [Self; 5] = [Self::View, Self::Acknowledge, Self::Operate, Self::Configure, Self::Admin];
+    pub const ALL: [Self; 5] = [
+        Self::View,
+        Self::Acknowledge,
+        Self::Operate,
+        Self::Configure,
+        Self::Admin,
+    ];
 
     /// Returns the name that is used in grants.
     #[must_use]
@@ -118,7 +127,10 @@ pub struct Grant {
 
 impl From<Role> for Grant {
     fn from(role: Role) -> Self {
-        Self { kind: GrantKind::Role(role), scope: None }
+        Self {
+            kind: GrantKind::Role(role),
+            scope: None,
+        }
     }
 }
 
@@ -129,8 +141,14 @@ impl Grant {
     /// Returns a message that describes the error and the valid forms.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (name, target) = text.split_once('@').unwrap_or((text, "site"));
-        let role = Role::ALL.into_iter().find(|role| role.as_str() == name).map(GrantKind::Role);
-        let permission = Permission::ALL.into_iter().find(|permission| permission.as_str() == name).map(GrantKind::Permission);
+        let role = Role::ALL
+            .into_iter()
+            .find(|role| role.as_str() == name)
+            .map(GrantKind::Role);
+        let permission = Permission::ALL
+            .into_iter()
+            .find(|permission| permission.as_str() == name)
+            .map(GrantKind::Permission);
         let kind = role.or(permission).ok_or_else(|| {
             format!(
                 "{name:?} is neither a role (viewer, operator, engineer, admin) nor a permission (view, acknowledge, operate, configure)"
@@ -139,11 +157,21 @@ impl Grant {
         if target == "site" {
             return Ok(Self { kind, scope: None });
         }
-        let scope = Scope::parse(target).ok_or_else(|| format!("{target:?} is not site, segment/NAME, device/NAME or group/NAME"))?;
-        if matches!(kind, GrantKind::Role(Role::Viewer | Role::Admin) | GrantKind::Permission(Permission::View)) {
-            return Err(format!("{name} always applies to the whole site: leave @{scope} out"));
+        let scope = Scope::parse(target).ok_or_else(|| {
+            format!("{target:?} is not site, segment/NAME, device/NAME or group/NAME")
+        })?;
+        if matches!(
+            kind,
+            GrantKind::Role(Role::Viewer | Role::Admin) | GrantKind::Permission(Permission::View)
+        ) {
+            return Err(format!(
+                "{name} always applies to the whole site: leave @{scope} out"
+            ));
         }
-        Ok(Self { kind, scope: Some(scope) })
+        Ok(Self {
+            kind,
+            scope: Some(scope),
+        })
     }
 
     /// Returns the scope that the grant is limited to, or `None` for the whole site.
@@ -160,21 +188,27 @@ impl Grant {
     }
 
     fn permissions(&self) -> impl Iterator<Item = Permission> {
-        Permission::ALL.into_iter().filter(|permission| self.includes(*permission))
+        Permission::ALL
+            .into_iter()
+            .filter(|permission| self.includes(*permission))
     }
 
     fn target(&self) -> AccessTarget {
-        self.scope.clone().map_or(AccessTarget::Site, AccessTarget::Scope)
+        self.scope
+            .clone()
+            .map_or(AccessTarget::Site, AccessTarget::Scope)
     }
 
     /// Returns whether `others` allow everything that this grant allows.
     #[must_use]
     pub fn is_covered_by(&self, others: &[Self], site: &SiteSpec) -> bool {
-        self.permissions().all(|permission| allows(others, permission, &self.target(), site))
+        self.permissions()
+            .all(|permission| allows(others, permission, &self.target(), site))
     }
 
-    /// Returns the part of this grant that `others` also allow. That is the grant itself if they cover it. Otherwise it is split into
-    /// single permissions, and into single devices where necessary.
+    /// Returns the part of this grant that `others` also allow. That is the grant itself if they
+    /// cover it. Otherwise it is split into single permissions, and into single devices where
+    /// necessary.
     #[must_use]
     pub fn restrict_to(&self, others: &[Self], site: &SiteSpec) -> Vec<Self> {
         if self.is_covered_by(others, site) {
@@ -182,23 +216,50 @@ impl Grant {
         }
         let restrict_permission = |permission| {
             let kind = GrantKind::Permission(permission);
-            let whole = Self { kind, scope: self.scope.clone().filter(|_| permission != Permission::View) };
+            let whole = Self {
+                kind,
+                scope: self
+                    .scope
+                    .clone()
+                    .filter(|_| permission != Permission::View),
+            };
             if whole.is_covered_by(others, site) {
                 return vec![whole];
             }
-            let parts = site.devices.keys().map(|device| Self { kind, scope: Some(Scope::Device(device.clone())) });
-            parts.filter(|part| part.is_covered_by(others, site) && part.is_covered_by(std::slice::from_ref(self), site)).collect()
+            let parts = site.devices.keys().map(|device| Self {
+                kind,
+                scope: Some(Scope::Device(device.clone())),
+            });
+            parts
+                .filter(|part| {
+                    part.is_covered_by(others, site)
+                        && part.is_covered_by(std::slice::from_ref(self), site)
+                })
+                .collect()
         };
         self.permissions().flat_map(restrict_permission).collect()
     }
 }
 
-/// Returns whether the grants give a permission on a target. Several grants may together cover a segment or a group.
+/// Returns whether the grants give a permission on a target. Several grants may together cover a
+/// segment or a group.
 #[must_use]
-pub fn allows(grants: &[Grant], permission: Permission, target: &AccessTarget, site: &SiteSpec) -> bool {
-    let scopes = || grants.iter().filter(|grant| grant.includes(permission)).map(Grant::scope);
+pub fn allows(
+    grants: &[Grant],
+    permission: Permission,
+    target: &AccessTarget,
+    site: &SiteSpec,
+) -> bool {
+    let scopes = || {
+        grants
+            .iter()
+            .filter(|grant| grant.includes(permission))
+            .map(Grant::scope)
+    };
     let covers = |device: &str| scopes().flatten().any(|scope| scope.covers(site, device));
-    if scopes().any(|scope| scope.is_none() || permission == Permission::View || *target == AccessTarget::Anywhere) {
+    if scopes().any(|scope| {
+        scope.is_none() || permission == Permission::View || *target == AccessTarget::Anywhere
+    }) {
         return true;
     }
     match target {
@@ -206,14 +267,18 @@ pub fn allows(grants: &[Grant], permission: Permission, target: &AccessTarget, s
         AccessTarget::Scope(wanted) if scopes().any(|scope| scope == Some(wanted)) => true,
         AccessTarget::Scope(Scope::Device(device)) => covers(device.as_str()),
         AccessTarget::Scope(wanted) => {
-            let mut devices = site.devices.keys().filter(|device| wanted.covers(site, device.as_str())).peekable();
+            let mut devices = site
+                .devices
+                .keys()
+                .filter(|device| wanted.covers(site, device.as_str()))
+                .peekable();
             devices.peek().is_some() && devices.all(|device| covers(device.as_str()))
         }
     }
 }
 
-/// Identifies a token or a login session in lists and in the audit log. It is a prefix of the token's hash and cannot be used to
-/// authenticate.
+/// Identifies a token or a login session in lists and in the audit log. It is a prefix of the
+/// token's hash and cannot be used to authenticate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CredentialId(pub u64);
 
@@ -221,14 +286,19 @@ impl CredentialId {
     /// Returns the id of the token with this SHA-256 digest.
     #[must_use]
     pub fn from_digest(digest: &[u8; 32]) -> Self {
-        Self(u64::from_be_bytes(std::array::from_fn(|index| digest[index])))
+        Self(u64::from_be_bytes(std::array::from_fn(|index| {
+            digest[index]
+        })))
     }
 
     /// Parses 16 hexadecimal digits.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let is_digits = text.len() == 16 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
-        u64::from_str_radix(text, 16).ok().filter(|_| is_digits).map(Self)
+        u64::from_str_radix(text, 16)
+            .ok()
+            .filter(|_| is_digits)
+            .map(Self)
     }
 }
 
@@ -266,6 +336,8 @@ impl fmt::Display for Grant {
             GrantKind::Role(role) => role.fmt(f)?,
             GrantKind::Permission(permission) => permission.fmt(f)?,
         }
-        self.scope.as_ref().map_or(Ok(()), |scope| write!(f, "@{scope}"))
+        self.scope
+            .as_ref()
+            .map_or(Ok(()), |scope| write!(f, "@{scope}"))
     }
 }

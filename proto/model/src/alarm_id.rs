@@ -8,7 +8,8 @@
 //! system/KIND/SUBJECT          an alarm about the site itself: system/node-lost/lab-a
 //! ```
 //!
-//! The id and the occurrence number together identify an alarm event. Both are the same on every node.
+//! The id and the occurrence number together identify an alarm event. Both are the same on every
+//! node.
 
 use crate::name::NAME_LEN_MAX;
 use crate::{Name, TagPath};
@@ -69,7 +70,8 @@ impl AlarmId {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let parts: Vec<&str> = text.split('/').collect();
-        let is_path = matches!(parts.len(), 3 | 4) && parts.iter().all(|part| Name::new(part).is_ok());
+        let is_path =
+            matches!(parts.len(), 3 | 4) && parts.iter().all(|part| Name::new(part).is_ok());
         is_path.then(|| Self(text.to_owned()))
     }
 
@@ -111,10 +113,25 @@ mod tests {
 
     #[test]
     fn id_must_be_a_path_of_three_or_four_names() {
-        for good in ["cryo/chiller-1/comm-fault", "cryo/chiller-1/temperature/high", "system/node-lost/lab-a"] {
-            assert_eq!(AlarmId::parse(good).map(|id| id.to_string()).as_deref(), Some(good));
+        for good in [
+            "cryo/chiller-1/comm-fault",
+            "cryo/chiller-1/temperature/high",
+            "system/node-lost/lab-a",
+        ] {
+            assert_eq!(
+                AlarmId::parse(good).map(|id| id.to_string()).as_deref(),
+                Some(good)
+            );
         }
-        for bad in ["", "cryo", "cryo/chiller-1", "a/b/c/d/e", "a//c", "a/b/", "A b/c/d"] {
+        for bad in [
+            "",
+            "cryo",
+            "cryo/chiller-1",
+            "a/b/c/d/e",
+            "a//c",
+            "a/b/",
+            "A b/c/d",
+        ] {
             assert_eq!(AlarmId::parse(bad), None, "{bad:?}");
         }
     }
@@ -124,6 +141,9 @@ mod tests {
         let tag = TagPath::parse("cryo/chiller-1/temperature").expect("a tag");
         let id = AlarmId::for_tag(&tag, &Name::new("high").expect("a name"));
         assert_eq!(id.tag_and_name(), Some((tag, "high")));
-        assert_eq!(AlarmId::parse("system/node-lost/lab-a").and_then(|id| id.tag_and_name().map(|_| ())), None);
+        assert_eq!(
+            AlarmId::parse("system/node-lost/lab-a").and_then(|id| id.tag_and_name().map(|_| ())),
+            None
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The report that a device's owner sends about an alarm's condition. Alarm detection, the log and the alarm state machine share this type.
+//! The report that a device's owner sends about an alarm's condition. Alarm detection, the log and
+//! the alarm state machine share this type.
 
 use crate::{Message, Value};
 
@@ -7,7 +8,8 @@ use crate::{Message, Value};
 pub enum AlarmReport {
     /// The condition is true.
     Active {
-        /// The severity is 1 beyond an inner limit and for conditions with a single severity. It is 2 beyond an outer limit.
+        /// The severity is 1 beyond an inner limit and for conditions with a single severity. It is
+        /// 2 beyond an outer limit.
         severity: u8,
         /// The reading that triggered the report, if any.
         value: Option<Value>,
@@ -23,7 +25,8 @@ pub enum AlarmReport {
     Good,
     /// Whether the alarm's suppression condition is true (suppressed by design).
     Suppressed(bool),
-    /// The condition changes too often to report each change. A chattering condition counts as active.
+    /// The condition changes too often to report each change. A chattering condition counts as
+    /// active.
     Chattering {
         /// The number of activations since the last report.
         cycles: u32,

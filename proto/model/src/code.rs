@@ -1,7 +1,8 @@
 //! The codes of all errors that users can see, each with a summary and a remedy.
 //!
-//! The numbers are stable. Scripts and dashboards depend on them, so a code is never reused or renumbered. `docs/reference/errors.md`
-//! lists the same table, and a test checks that the two match.
+//! The numbers are stable. Scripts and dashboards depend on them, so a code is never reused or
+//! renumbered. `docs/reference/errors.md` lists the same table, and a test checks that the two
+//! match.
 //!
 //! | range | area |
 //! |---|---|
@@ -33,7 +34,10 @@ impl ErrorCode {
     /// Returns the code with this number, if there is one.
     #[must_use]
     pub fn from_number(number: u16) -> Option<Self> {
-        Self::TABLE.iter().map(|row| row.0).find(|code| code.number() == number)
+        Self::TABLE
+            .iter()
+            .map(|row| row.0)
+            .find(|code| code.number() == number)
     }
 
     /// Returns the stable name of the code, such as `out_of_limits`.
@@ -55,8 +59,16 @@ impl ErrorCode {
     }
 
     fn row(self) -> &'static (Self, &'static str, &'static str, &'static str) {
-        const INTERNAL: (ErrorCode, &str, &str, &str) = (ErrorCode::Internal, "internal", "Labkeeper had an internal error.", "Report it.");
-        Self::TABLE.iter().find(|row| row.0 == self).unwrap_or(&INTERNAL)
+        const INTERNAL: (ErrorCode, &str, &str, &str) = (
+            ErrorCode::Internal,
+            "internal",
+            "Labkeeper had an internal error.",
+            "Report it.",
+        );
+        Self::TABLE
+            .iter()
+            .find(|row| row.0 == self)
+            .unwrap_or(&INTERNAL)
     }
 }
 

@@ -1,4 +1,5 @@
-//! The lifecycle of a command. gRPC, Python, the web UI, the CLI and the audit log all use these states.
+//! The lifecycle of a command. gRPC, Python, the web UI, the CLI and the audit log all use these
+//! states.
 //!
 //! ```text
 //! received -> validated -> committed -> dispatched -> written -> verified
@@ -9,8 +10,9 @@
 
 use std::fmt;
 
-/// A command's id, chosen by the client (a UUID, preferably version 7). It makes the command idempotent: a retry with the same id gets the
-/// same outcome and is not executed again, on any node and after any failover.
+/// A command's id, chosen by the client (a UUID, preferably version 7). It makes the command
+/// idempotent: a retry with the same id gets the same outcome and is not executed again, on any
+/// node and after any failover.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CommandId(pub [u8; 16]);
 
@@ -26,14 +28,18 @@ impl CommandId {
         for _ in 0..32 {
             number = (number << 4) | u128::from(digits.next()?.to_digit(16)?);
         }
-        digits.next().is_none().then_some(Self(number.to_be_bytes()))
+        digits
+            .next()
+            .is_none()
+            .then_some(Self(number.to_be_bytes()))
     }
 }
 
 impl fmt::Display for CommandId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        // One write allocates a new string once. A write for each byte would enlarge it three times.
+        // One write allocates a new string once. A write for each byte would enlarge it three
+        // times.
         let mut text = *b"00000000-0000-0000-0000-000000000000";
         let nibbles = self.0.into_iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
         for (digit, nibble) in text.iter_mut().filter(|digit| **digit != b'-').zip(nibbles) {
@@ -121,7 +127,10 @@ impl CommandState {
     /// Returns whether the state is final.
     #[must_use]
     pub const fn is_terminal(self) -> bool {
-        !matches!(self, Self::Received | Self::Validated | Self::Committed | Self::Dispatched | Self::Written)
+        !matches!(
+            self,
+            Self::Received | Self::Validated | Self::Committed | Self::Dispatched | Self::Written
+        )
     }
 }
 
@@ -165,7 +174,10 @@ mod tests {
         let id = CommandId::parse("018f3e1c-7a2b-7c3d-8e4f-0123456789ab").expect("a valid id");
         assert_eq!(id.to_string(), "018f3e1c-7a2b-7c3d-8e4f-0123456789ab");
         assert_eq!(CommandId::parse("018f3e1c"), None);
-        assert_eq!(CommandId::parse("018f3e1c-7a2b-7c3d-8e4f-0123456789xy"), None);
+        assert_eq!(
+            CommandId::parse("018f3e1c-7a2b-7c3d-8e4f-0123456789xy"),
+            None
+        );
     }
 
     #[test]

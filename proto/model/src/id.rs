@@ -4,7 +4,8 @@
 //! let session: labkeeper_model::SessionId = labkeeper_model::Epoch(7);
 //! ```
 //!
-//! Both `Display` and `Debug` print the bare number, because stored messages contain ids in that form.
+//! Both `Display` and `Debug` print the bare number, because stored messages contain ids in that
+//! form.
 
 use std::fmt;
 use std::num::ParseIntError;
@@ -55,18 +56,21 @@ macro_rules! id_types {
 }
 
 id_types! {
-    /// A node's id in the cluster: the log index of the entry that admitted the node, or 1 for the node that initialized the site. Ids are
-    /// never reused. A node that has lost its disk rejoins as a new node, because Raft relies on the vote and the log that it stored under the
-    /// old id.
+    /// A node's id in the cluster: the log index of the entry that admitted the node, or 1 for the
+    /// node that initialized the site. Ids are never reused. A node that has lost its disk rejoins
+    /// as a new node, because Raft relies on the vote and the log that it stored under the old id.
     NodeId;
 
-    /// The fencing token of a segment's ownership. It increases by at least one at each change of owner, and a report with an older epoch is
-    /// rejected. 0 means that the segment has never been owned.
+    /// The fencing token of a segment's ownership. It increases by at least one at each change of
+    /// owner, and a report with an older epoch is rejected. 0 means that the segment has never been
+    /// owned.
     Epoch;
 
-    /// The version of a tag's setpoint. It starts at 1 and only increases. 0 means that the tag has never been set.
+    /// The version of a tag's setpoint. It starts at 1 and only increases. 0 means that the tag has
+    /// never been set.
     Revision;
 
-    /// The site-wide id of a lease session. It increases by one for each new session. 0 means no session.
+    /// The site-wide id of a lease session. It increases by one for each new session. 0 means no
+    /// session.
     SessionId;
 }

@@ -1,7 +1,8 @@
 //! The domain model: names, values, qualities, times and the site configuration.
 //!
-//! Every other crate uses these types, so this crate depends only on `ipnet`, and on no serialization library. That keeps the model
-//! independent of transports. Wire and disk formats are in `labkeeper-proto`, and file formats are in `node/config`.
+//! Every other crate uses these types, so this crate depends only on `ipnet`, and on no
+//! serialization library. That keeps the model independent of transports. Wire and disk formats are
+//! in `labkeeper-proto`, and file formats are in `node/config`.
 //!
 //! It does not depend on clocks, networks, consensus or drivers.
 

@@ -1,7 +1,8 @@
 //! Points in time on a node's boot clock, which is the only clock that leases are measured with.
 //!
-//! The boot clock counts from the host's start, is never set, and keeps running while the host is suspended. Unlike wall-clock times,
-//! moments of different nodes cannot be compared. This module does not read a clock; callers pass the moment in.
+//! The boot clock counts from the host's start, is never set, and keeps running while the host is
+//! suspended. Unlike wall-clock times, moments of different nodes cannot be compared. This module
+//! does not read a clock; callers pass the moment in.
 
 use std::time::Duration;
 

@@ -6,7 +6,8 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
-/// Maximum length of a name in bytes. A path of three names fits into 200 terminal columns and into every log line.
+/// Maximum length of a name in bytes. A path of three names fits into 200 terminal columns and into
+/// every log line.
 pub const NAME_LEN_MAX: usize = 64;
 
 /// A valid name: 1 to 64 of `a-z A-Z 0-9 _ - .`, beginning with a letter or digit. Cheap to clone.
@@ -36,7 +37,10 @@ impl fmt::Display for NameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Empty => write!(f, "a name cannot be empty"),
-            Self::TooLong { len } => write!(f, "a name has at most {NAME_LEN_MAX} characters, this one has {len}"),
+            Self::TooLong { len } => write!(
+                f,
+                "a name has at most {NAME_LEN_MAX} characters, this one has {len}"
+            ),
             Self::BadCharacter { character, at } => {
                 write!(
                     f,
@@ -66,7 +70,9 @@ impl Name {
         if text.len() > NAME_LEN_MAX {
             return Err(NameError::TooLong { len: text.len() });
         }
-        let allowed = |at: usize, c: char| c.is_ascii_alphanumeric() || (at > 0 && matches!(c, '_' | '-' | '.'));
+        let allowed = |at: usize, c: char| {
+            c.is_ascii_alphanumeric() || (at > 0 && matches!(c, '_' | '-' | '.'))
+        };
         match text.char_indices().find(|(at, c)| !allowed(*at, *c)) {
             Some((at, character)) => Err(NameError::BadCharacter { character, at }),
             None => Ok(()),
@@ -112,7 +118,11 @@ impl TagPath {
     /// Joins three names.
     #[must_use]
     pub fn new(segment: &Name, device: &Name, tag: &Name) -> Self {
-        Self([segment.as_str(), device.as_str(), tag.as_str()].join("/").into())
+        Self(
+            [segment.as_str(), device.as_str(), tag.as_str()]
+                .join("/")
+                .into(),
+        )
     }
 
     /// Parses a tag path.
@@ -158,9 +168,13 @@ impl TagPath {
     }
 }
 
-/// Splits a text at its first slash. Names are short, so a plain byte scan is faster than a search function.
+/// Splits a text at its first slash. Names are short, so a plain byte scan is faster than a search
+/// function.
 fn split_at_slash(text: &str) -> (&str, &str) {
-    let end = text.bytes().position(|byte| byte == b'/').unwrap_or(text.len());
+    let end = text
+        .bytes()
+        .position(|byte| byte == b'/')
+        .unwrap_or(text.len());
     (&text[..end], text.get(end + 1..).unwrap_or_default())
 }
 
@@ -197,15 +211,33 @@ mod tests {
     fn invalid_names_are_rejected() {
         assert!(Name::new("chiller-1").is_ok());
         assert_eq!(Name::new(""), Err(NameError::Empty));
-        assert_eq!(Name::new("-x"), Err(NameError::BadCharacter { character: '-', at: 0 }));
-        assert_eq!(Name::new("a b"), Err(NameError::BadCharacter { character: ' ', at: 1 }));
-        assert_eq!(Name::new(&"x".repeat(65)), Err(NameError::TooLong { len: 65 }));
+        assert_eq!(
+            Name::new("-x"),
+            Err(NameError::BadCharacter {
+                character: '-',
+                at: 0
+            })
+        );
+        assert_eq!(
+            Name::new("a b"),
+            Err(NameError::BadCharacter {
+                character: ' ',
+                at: 1
+            })
+        );
+        assert_eq!(
+            Name::new(&"x".repeat(65)),
+            Err(NameError::TooLong { len: 65 })
+        );
     }
 
     #[test]
     fn tag_path_has_three_parts() {
         let path = TagPath::parse("cryo/chiller-1/outlet_temperature").expect("a valid path");
-        assert_eq!((path.segment(), path.device(), path.tag()), ("cryo", "chiller-1", "outlet_temperature"));
+        assert_eq!(
+            (path.segment(), path.device(), path.tag()),
+            ("cryo", "chiller-1", "outlet_temperature")
+        );
         assert_eq!(TagPath::parse("cryo/chiller-1"), Err(NameError::NotAPath));
         assert_eq!(TagPath::parse("cryo//x"), Err(NameError::Empty));
     }

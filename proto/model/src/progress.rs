@@ -1,4 +1,5 @@
-//! A node's progress in storing and applying the log. The Raft layer measures it, and the node's health check evaluates it.
+//! A node's progress in storing and applying the log. The Raft layer measures it, and the node's
+//! health check evaluates it.
 
 use crate::LogIndex;
 use std::time::Duration;
@@ -16,6 +17,7 @@ pub struct Progress {
     pub syncs: u64,
     /// Whether a sync is in progress.
     pub is_syncing: bool,
-    /// The duration of the shortest of the last three syncs, so that a single slow sync does not count.
+    /// The duration of the shortest of the last three syncs, so that a single slow sync does not
+    /// count.
     pub recent_sync: Duration,
 }

@@ -1,6 +1,8 @@
-//! The scope of a control lock or a grant: a device, all devices of a segment, or a configured group of devices.
+//! The scope of a control lock or a grant: a device, all devices of a segment, or a configured
+//! group of devices.
 //!
-//! Scopes are written `device/chiller-1`, `segment/cryo` or `group/cryostat`. This module does not track who holds a lock.
+//! Scopes are written `device/chiller-1`, `segment/cryo` or `group/cryostat`. This module does not
+//! track who holds a lock.
 
 use crate::Name;
 use crate::site::SiteSpec;
@@ -62,18 +64,26 @@ impl Scope {
     /// Returns whether the scope contains the device with this name.
     #[must_use]
     pub fn covers(&self, site: &SiteSpec, device: &str) -> bool {
-        let Some(spec) = site.devices.get(device) else { return false };
+        let Some(spec) = site.devices.get(device) else {
+            return false;
+        };
         match self {
             Self::Device(name) => name.as_str() == device,
             Self::Segment(name) => spec.segment == *name,
-            Self::Group(name) => site.groups.get(name).is_some_and(|group| group.iter().any(|member| member.as_str() == device)),
+            Self::Group(name) => site
+                .groups
+                .get(name)
+                .is_some_and(|group| group.iter().any(|member| member.as_str() == device)),
         }
     }
 
     /// Returns whether the two scopes are equal or share a device.
     #[must_use]
     pub fn overlaps(&self, other: &Self, site: &SiteSpec) -> bool {
-        self == other || site.devices.keys().any(|device| self.covers(site, device.as_str()) && other.covers(site, device.as_str()))
+        self == other
+            || site.devices.keys().any(|device| {
+                self.covers(site, device.as_str()) && other.covers(site, device.as_str())
+            })
     }
 }
 
@@ -98,10 +108,17 @@ mod tests {
 
     /// Returns a site with the segments cryo (d1, d2) and hall (d3), and a group of d2 and d3.
     fn site() -> SiteSpec {
-        let device = |segment| DeviceSpec { segment: name(segment), ..DeviceSpec::default() };
+        let device = |segment| DeviceSpec {
+            segment: name(segment),
+            ..DeviceSpec::default()
+        };
         SiteSpec {
-            segments: ["cryo", "hall"].map(|segment| (name(segment), SegmentSpec::default())).into(),
-            devices: [("d1", "cryo"), ("d2", "cryo"), ("d3", "hall")].map(|(d, segment)| (name(d), device(segment))).into(),
+            segments: ["cryo", "hall"]
+                .map(|segment| (name(segment), SegmentSpec::default()))
+                .into(),
+            devices: [("d1", "cryo"), ("d2", "cryo"), ("d3", "hall")]
+                .map(|(d, segment)| (name(d), device(segment)))
+                .into(),
             groups: [(name("pair"), vec![name("d2"), name("d3")])].into(),
             ..SiteSpec::default()
         }
@@ -116,7 +133,10 @@ mod tests {
         for bad in ["", "cryo", "device/", "tag/x", "device/a/b"] {
             assert_eq!(Scope::parse(bad), None, "{bad:?}");
         }
-        assert!(!scope("group/cryo").is_configured(&site()), "a segment is not a group");
+        assert!(
+            !scope("group/cryo").is_configured(&site()),
+            "a segment is not a group"
+        );
     }
 
     #[test]
@@ -130,8 +150,16 @@ mod tests {
             ("group/ghost", "group/ghost", true),
         ];
         for (a, b, overlap) in cases {
-            assert_eq!(scope(a).overlaps(&scope(b), &site()), overlap, "{a} and {b}");
-            assert_eq!(scope(b).overlaps(&scope(a), &site()), overlap, "{b} and {a}");
+            assert_eq!(
+                scope(a).overlaps(&scope(b), &site()),
+                overlap,
+                "{a} and {b}"
+            );
+            assert_eq!(
+                scope(b).overlaps(&scope(a), &site()),
+                overlap,
+                "{b} and {a}"
+            );
         }
     }
 }

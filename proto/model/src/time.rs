@@ -5,7 +5,8 @@ use std::time::Duration;
 /// The slowest link between nodes or clients that timeouts allow for: 1 Mbit/s.
 const BYTES_PER_S_MIN: u32 = 125_000;
 
-/// Returns the time that `bytes` take on the slowest supported link. Callers add it to the timeout of a large request.
+/// Returns the time that `bytes` take on the slowest supported link. Callers add it to the timeout
+/// of a large request.
 #[must_use]
 pub fn max_transfer_time(bytes: usize) -> Duration {
     Duration::from_secs(bytes as u64) / BYTES_PER_S_MIN
@@ -31,7 +32,10 @@ impl Timestamp {
     /// Adds `duration`, saturating at the largest representable time.
     #[must_use]
     pub fn saturating_add(self, duration: Duration) -> Self {
-        Self(self.0.saturating_add(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)))
+        Self(
+            self.0
+                .saturating_add(i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)),
+        )
     }
 
     /// Returns the time since `earlier`, or zero if `earlier` is later.

@@ -1,6 +1,7 @@
 //! Tag values, their quality, and timestamped samples.
 //!
-//! A failed reading has a quality that gives the reason. Sentinel values such as `NaN` or `-1` are never used.
+//! A failed reading has a quality that gives the reason. Sentinel values such as `NaN` or `-1` are
+//! never used.
 
 use crate::Timestamp;
 use std::fmt;
@@ -19,7 +20,8 @@ pub enum Value {
 }
 
 impl Value {
-    /// Describes the value's type for error messages: "a boolean", "an integer", "a number" or "a text".
+    /// Describes the value's type for error messages: "a boolean", "an integer", "a number" or "a
+    /// text".
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
@@ -30,9 +32,13 @@ impl Value {
         }
     }
 
-    /// Returns the value as a float for limits and deadbands, or `None` for booleans and strings. Integers beyond 2^53 lose precision.
+    /// Returns the value as a float for limits and deadbands, or `None` for booleans and strings.
+    /// Integers beyond 2^53 lose precision.
     #[must_use]
-    #[expect(clippy::cast_precision_loss, reason = "documented: limits and deadbands compare in f64")]
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "documented: limits and deadbands compare in f64"
+    )]
     pub const fn as_f64(&self) -> Option<f64> {
         match self {
             Self::I64(v) => Some(*v as f64),
@@ -42,8 +48,8 @@ impl Value {
         }
     }
 
-    /// Returns whether two values differ by at most `tolerance` (absolute, in the tag's unit). Booleans and strings must be equal. Numbers
-    /// that are not identical are compared as floats.
+    /// Returns whether two values differ by at most `tolerance` (absolute, in the tag's unit).
+    /// Booleans and strings must be equal. Numbers that are not identical are compared as floats.
     #[must_use]
     pub fn within(&self, other: &Self, tolerance: f64) -> bool {
         if self == other {
@@ -111,12 +117,14 @@ pub enum BadReason {
     OwnerUnreachable,
     /// The owner has stopped contacting the device because its driver failed too often.
     Quarantined,
-    /// The device responds but reports that it has no value, because its sensor is missing or broken.
+    /// The device responds but reports that it has no value, because its sensor is missing or
+    /// broken.
     NoValue,
 }
 
 impl Quality {
-    /// Returns the stable name that files, logs and JSON use: `good`, `uncertain:stale`, `bad:timeout`, ...
+    /// Returns the stable name that files, logs and JSON use: `good`, `uncertain:stale`,
+    /// `bad:timeout`, ...
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,6 +1,7 @@
 //! Converts the configuration of alarms and alarm classes.
 //!
-//! An alarm kind is encoded as its keyword and its parameters. Fields that the kind does not use are left unset.
+//! An alarm kind is encoded as its keyword and its parameters. Fields that the kind does not use
+//! are left unset.
 
 use super::site::{millis, name_opt, text_or_empty};
 use super::{ConvertError, name, required, tag_path};
@@ -10,8 +11,24 @@ use std::time::Duration;
 
 impl From<&AlarmSpec> for v1::Alarm {
     fn from(alarm: &AlarmSpec) -> Self {
-        let AlarmSpec { name, kind, deadband, on_delay, off_delay, priority, class, guidance, re_alarm, suppress_when } = alarm;
-        let Guidance { action, consequence, response_time, link } = guidance;
+        let AlarmSpec {
+            name,
+            kind,
+            deadband,
+            on_delay,
+            off_delay,
+            priority,
+            class,
+            guidance,
+            re_alarm,
+            suppress_when,
+        } = alarm;
+        let Guidance {
+            action,
+            consequence,
+            response_time,
+            link,
+        } = guidance;
         let wire = Self {
             name: name.to_string(),
             r#type: kind.keyword().to_owned(),
@@ -35,16 +52,43 @@ impl From<&AlarmSpec> for v1::Alarm {
 fn with_kind(wire: v1::Alarm, kind: &AlarmKind) -> v1::Alarm {
     match kind {
         AlarmKind::Levels(levels) => match (kind.keyword(), single_limit(levels)) {
-            ("levels", _) | (_, None) => v1::Alarm { hihi: levels.hihi, hi: levels.hi, lo: levels.lo, lolo: levels.lolo, ..wire },
+            ("levels", _) | (_, None) => v1::Alarm {
+                hihi: levels.hihi,
+                hi: levels.hi,
+                lo: levels.lo,
+                lolo: levels.lolo,
+                ..wire
+            },
             (_, Some(limit)) => v1::Alarm { limit, ..wire },
         },
-        AlarmKind::Deviation { from, limit } => v1::Alarm { from: text_or_empty(from.as_ref()), limit: *limit, ..wire },
-        AlarmKind::Rate { per_s, over } => v1::Alarm { limit: *per_s, time_ms: millis(*over), ..wire },
-        AlarmKind::Equals { value } => v1::Alarm { value: Some(value.into()), ..wire },
+        AlarmKind::Deviation { from, limit } => v1::Alarm {
+            from: text_or_empty(from.as_ref()),
+            limit: *limit,
+            ..wire
+        },
+        AlarmKind::Rate { per_s, over } => v1::Alarm {
+            limit: *per_s,
+            time_ms: millis(*over),
+            ..wire
+        },
+        AlarmKind::Equals { value } => v1::Alarm {
+            value: Some(value.into()),
+            ..wire
+        },
         AlarmKind::Changed => wire,
-        AlarmKind::Discrepancy { tolerance, settle } => v1::Alarm { limit: *tolerance, time_ms: millis(*settle), ..wire },
-        AlarmKind::Stale { after } => v1::Alarm { time_ms: millis(*after), ..wire },
-        AlarmKind::Expression { source } => v1::Alarm { expr: source.clone(), ..wire },
+        AlarmKind::Discrepancy { tolerance, settle } => v1::Alarm {
+            limit: *tolerance,
+            time_ms: millis(*settle),
+            ..wire
+        },
+        AlarmKind::Stale { after } => v1::Alarm {
+            time_ms: millis(*after),
+            ..wire
+        },
+        AlarmKind::Expression { source } => v1::Alarm {
+            expr: source.clone(),
+            ..wire
+        },
     }
 }
 
@@ -80,38 +124,84 @@ fn kind(alarm: &v1::Alarm) -> Result<AlarmKind, ConvertError> {
     let time = Duration::from_millis(alarm.time_ms);
     let no_limits = Levels::default();
     Ok(match alarm.r#type.as_str() {
-        "hihi" => AlarmKind::Levels(Levels { hihi: Some(limit), ..no_limits }),
-        "hi" => AlarmKind::Levels(Levels { hi: Some(limit), ..no_limits }),
-        "lo" => AlarmKind::Levels(Levels { lo: Some(limit), ..no_limits }),
-        "lolo" => AlarmKind::Levels(Levels { lolo: Some(limit), ..no_limits }),
-        "levels" => AlarmKind::Levels(Levels { lolo: alarm.lolo, lo: alarm.lo, hi: alarm.hi, hihi: alarm.hihi }),
+        "hihi" => AlarmKind::Levels(Levels {
+            hihi: Some(limit),
+            ..no_limits
+        }),
+        "hi" => AlarmKind::Levels(Levels {
+            hi: Some(limit),
+            ..no_limits
+        }),
+        "lo" => AlarmKind::Levels(Levels {
+            lo: Some(limit),
+            ..no_limits
+        }),
+        "lolo" => AlarmKind::Levels(Levels {
+            lolo: Some(limit),
+            ..no_limits
+        }),
+        "levels" => AlarmKind::Levels(Levels {
+            lolo: alarm.lolo,
+            lo: alarm.lo,
+            hi: alarm.hi,
+            hihi: alarm.hihi,
+        }),
         "deviation" => {
-            let from = (!alarm.from.is_empty()).then(|| tag_path("from", &alarm.from)).transpose()?;
+            let from = (!alarm.from.is_empty())
+                .then(|| tag_path("from", &alarm.from))
+                .transpose()?;
             AlarmKind::Deviation { from, limit }
         }
-        "rate" => AlarmKind::Rate { per_s: limit, over: time },
+        "rate" => AlarmKind::Rate {
+            per_s: limit,
+            over: time,
+        },
         "equals" => {
             let value = required("value", alarm.value.clone())?;
-            AlarmKind::Equals { value: value.try_into().map_err(|e: ConvertError| e.within("value"))? }
+            AlarmKind::Equals {
+                value: value
+                    .try_into()
+                    .map_err(|e: ConvertError| e.within("value"))?,
+            }
         }
         "changed" => AlarmKind::Changed,
-        "discrepancy" => AlarmKind::Discrepancy { tolerance: limit, settle: time },
+        "discrepancy" => AlarmKind::Discrepancy {
+            tolerance: limit,
+            settle: time,
+        },
         "stale" => AlarmKind::Stale { after: time },
-        "expression" => AlarmKind::Expression { source: alarm.expr.clone() },
-        other => return Err(ConvertError::new("type", format!("{other:?} is not one of {}", AlarmKind::KEYWORDS.join(", ")))),
+        "expression" => AlarmKind::Expression {
+            source: alarm.expr.clone(),
+        },
+        other => {
+            return Err(ConvertError::new(
+                "type",
+                format!("{other:?} is not one of {}", AlarmKind::KEYWORDS.join(", ")),
+            ));
+        }
     })
 }
 
 /// Parses a priority keyword.
 pub(super) fn priority(field: &str, text: &str) -> Result<Priority, ConvertError> {
     let known = || Priority::ALL.map(|(_, keyword)| keyword).join(", ");
-    let found = Priority::ALL.iter().find(|(_, keyword)| *keyword == text).map(|(priority, _)| *priority);
+    let found = Priority::ALL
+        .iter()
+        .find(|(_, keyword)| *keyword == text)
+        .map(|(priority, _)| *priority);
     found.ok_or_else(|| ConvertError::new(field, format!("{text:?} is not one of {}", known())))
 }
 
 impl From<&AlarmClass> for v1::AlarmClass {
     fn from(class: &AlarmClass) -> Self {
-        let AlarmClass { description, shelvable, max_shelve, needs_comment, latching, highly_managed } = class;
+        let AlarmClass {
+            description,
+            shelvable,
+            max_shelve,
+            needs_comment,
+            latching,
+            highly_managed,
+        } = class;
         Self {
             description: description.clone(),
             shelvable: *shelvable,

@@ -47,18 +47,26 @@ map_enum! {
 /// # Errors
 /// Returns [`ConvertError`] if the level is unknown to this version.
 pub fn wait_level(field: &str, number: i32) -> Result<WaitLevel, ConvertError> {
-    v1::WaitLevel::try_from(number).map(Into::into).map_err(|_| unknown_number(field, number))
+    v1::WaitLevel::try_from(number)
+        .map(Into::into)
+        .map_err(|_| unknown_number(field, number))
 }
 
 impl From<&(CommandState, Timestamp)> for v1::CommandStep {
     fn from((state, time): &(CommandState, Timestamp)) -> Self {
-        Self { state: v1::CommandState::from(*state).into(), time_unix_ns: time.0 }
+        Self {
+            state: v1::CommandState::from(*state).into(),
+            time_unix_ns: time.0,
+        }
     }
 }
 
 impl TryFrom<v1::CommandStep> for (CommandState, Timestamp) {
     type Error = ConvertError;
     fn try_from(step: v1::CommandStep) -> Result<Self, ConvertError> {
-        Ok((command_state("state", step.state)?, Timestamp(step.time_unix_ns)))
+        Ok((
+            command_state("state", step.state)?,
+            Timestamp(step.time_unix_ns),
+        ))
     }
 }

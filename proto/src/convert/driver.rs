@@ -1,13 +1,15 @@
 //! Converts the driver-specific configuration: device options and tag sources.
 //!
-//! Default values are omitted, so that a plain Modbus device encodes to the same bytes as at feature level 1.
+//! Default values are omitted, so that a plain Modbus device encodes to the same bytes as at
+//! feature level 1.
 
 use super::site::{millis, name_opt, text_or_empty};
 use super::{ConvertError, unknown_number};
 use crate::v1;
 use labkeeper_model::site::{
-    Bits, BrokerLogin, EpicsClient, EpicsPublish, EpicsWrites, LineChecksum, LineExchange, LineOptions, LineSource, LineStatus,
-    ModbusOptions, MqttOnline, MqttOptions, MqttReply, MqttRequest, MqttSource, Network, PublishSpec, PythonLink, PythonOptions, Register,
+    Bits, BrokerLogin, EpicsClient, EpicsPublish, EpicsWrites, LineChecksum, LineExchange,
+    LineOptions, LineSource, LineStatus, ModbusOptions, MqttOnline, MqttOptions, MqttReply,
+    MqttRequest, MqttSource, Network, PublishSpec, PythonLink, PythonOptions, Register,
     RegisterSource, ServerOptions, Source, ValueType, VariableSource, WordOrder, WriteFunctions,
 };
 use std::time::Duration;
@@ -16,11 +18,29 @@ use std::time::Duration;
 pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
     let empty = v1::Tag::default();
     match source {
-        Source::Register(RegisterSource { first, word_order, byte_order, bits, exponent, read_modify_write, trim, is_latin1 }) => v1::Tag {
+        Source::Register(RegisterSource {
+            first,
+            word_order,
+            byte_order,
+            bits,
+            exponent,
+            read_modify_write,
+            trim,
+            is_latin1,
+        }) => v1::Tag {
             register: first.to_string(),
             word_order: v1::WordOrder::from(*word_order).into(),
-            byte_order: if *byte_order == WordOrder::Big { v1::WordOrder::Unspecified } else { v1::WordOrder::Little }.into(),
-            bits: bits.map(|bits| v1::Bits { first: bits.first.into(), count: bits.count.into(), of: bits.of.to_string() }),
+            byte_order: if *byte_order == WordOrder::Big {
+                v1::WordOrder::Unspecified
+            } else {
+                v1::WordOrder::Little
+            }
+            .into(),
+            bits: bits.map(|bits| v1::Bits {
+                first: bits.first.into(),
+                count: bits.count.into(),
+                of: bits.of.to_string(),
+            }),
             exponent: text_or_empty(exponent.as_ref()),
             read_modify_write: *read_modify_write,
             trim: *trim,
@@ -28,61 +48,212 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
             ..empty
         },
         Source::Line(line) => {
-            let LineSource { ask, write, writes_label, field, parse, status, reply, example } = (**line).clone();
+            let LineSource {
+                ask,
+                write,
+                writes_label,
+                field,
+                parse,
+                status,
+                reply,
+                example,
+            } = (**line).clone();
             let status = status.map(|LineStatus { field, ok }| v1::LineStatus { field, ok });
             v1::Tag {
-                question: Some(v1::Question { ask, write, field: field.map(Into::into), parse, reply, example, status, writes_label }),
+                question: Some(v1::Question {
+                    ask,
+                    write,
+                    field: field.map(Into::into),
+                    parse,
+                    reply,
+                    example,
+                    status,
+                    writes_label,
+                }),
                 ..empty
             }
         }
-        Source::Method { is_pushed } => v1::Tag { method: Some(v1::Method { pushed: *is_pushed }), ..empty },
+        Source::Method { is_pushed } => v1::Tag {
+            method: Some(v1::Method { pushed: *is_pushed }),
+            ..empty
+        },
         Source::Variable(variable) => {
-            let VariableSource { pv, node, method, parameter, command, json, index, bit, monitor } = (**variable).clone();
-            v1::Tag { variable: Some(v1::Variable { pv, node, method, parameter, command, json, index, bit, monitor }), ..empty }
+            let VariableSource {
+                pv,
+                node,
+                method,
+                parameter,
+                command,
+                json,
+                index,
+                bit,
+                monitor,
+            } = (**variable).clone();
+            v1::Tag {
+                variable: Some(v1::Variable {
+                    pv,
+                    node,
+                    method,
+                    parameter,
+                    command,
+                    json,
+                    index,
+                    bit,
+                    monitor,
+                }),
+                ..empty
+            }
         }
-        Source::Expression(text) => v1::Tag { expr: Some(text.clone()), ..empty },
+        Source::Expression(text) => v1::Tag {
+            expr: Some(text.clone()),
+            ..empty
+        },
         Source::Mqtt(topic) => {
-            let MqttSource { topic, json, time, publish, payload, reply } = (**topic).clone();
+            let MqttSource {
+                topic,
+                json,
+                time,
+                publish,
+                payload,
+                reply,
+            } = (**topic).clone();
             let reply = reply.map(|MqttReply { topic, json }| v1::TopicReply { topic, json });
-            v1::Tag { topic: Some(v1::Topic { topic, json, time, publish, payload, reply }), ..empty }
+            v1::Tag {
+                topic: Some(v1::Topic {
+                    topic,
+                    json,
+                    time,
+                    publish,
+                    payload,
+                    reply,
+                }),
+                ..empty
+            }
         }
     }
 }
 
 /// Converts a tag's source. Exactly one kind of source must be set.
 pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
-    let has_other_source = !tag.register.is_empty() || tag.question.is_some() || tag.topic.is_some() || tag.method.is_some();
-    if let Some(v1::Variable { pv, node, method, parameter, command, json, index, bit, monitor }) = tag.variable.clone() {
+    let has_other_source = !tag.register.is_empty()
+        || tag.question.is_some()
+        || tag.topic.is_some()
+        || tag.method.is_some();
+    if let Some(v1::Variable {
+        pv,
+        node,
+        method,
+        parameter,
+        command,
+        json,
+        index,
+        bit,
+        monitor,
+    }) = tag.variable.clone()
+    {
         if has_other_source || tag.expr.is_some() {
-            return Err(ConvertError::new("variable", "a tag with a variable has no register, question, topic, method or expr"));
+            return Err(ConvertError::new(
+                "variable",
+                "a tag with a variable has no register, question, topic, method or expr",
+            ));
         }
-        return Ok(VariableSource { pv, node, method, parameter, command, json, index, bit, monitor }.into());
+        return Ok(VariableSource {
+            pv,
+            node,
+            method,
+            parameter,
+            command,
+            json,
+            index,
+            bit,
+            monitor,
+        }
+        .into());
     }
     if let Some(text) = &tag.expr {
         if has_other_source {
-            return Err(ConvertError::new("expr", "a computed tag has no register, question, topic or method"));
+            return Err(ConvertError::new(
+                "expr",
+                "a computed tag has no register, question, topic or method",
+            ));
         }
         return Ok(Source::Expression(text.clone()));
     }
     match (tag.question.clone(), tag.topic.clone(), tag.method) {
-        (None, None, Some(method)) if tag.register.is_empty() => Ok(Source::Method { is_pushed: method.pushed }),
+        (None, None, Some(method)) if tag.register.is_empty() => Ok(Source::Method {
+            is_pushed: method.pushed,
+        }),
         (None, None, None) => register_source(tag).map(Into::into),
-        (Some(v1::Question { ask, write, field, parse, reply, example, status, writes_label }), None, None) if tag.register.is_empty() => {
-            let field = field.map(|field| narrow("question.field", field)).transpose()?;
+        (
+            Some(v1::Question {
+                ask,
+                write,
+                field,
+                parse,
+                reply,
+                example,
+                status,
+                writes_label,
+            }),
+            None,
+            None,
+        ) if tag.register.is_empty() => {
+            let field = field
+                .map(|field| narrow("question.field", field))
+                .transpose()?;
             let status = status.map(|v1::LineStatus { field, ok }| LineStatus { field, ok });
-            Ok(LineSource { ask, write, writes_label, field, parse, status, reply, example }.into())
+            Ok(LineSource {
+                ask,
+                write,
+                writes_label,
+                field,
+                parse,
+                status,
+                reply,
+                example,
+            }
+            .into())
         }
-        (None, Some(v1::Topic { topic, json, time, publish, payload, reply }), None) if tag.register.is_empty() => {
+        (
+            None,
+            Some(v1::Topic {
+                topic,
+                json,
+                time,
+                publish,
+                payload,
+                reply,
+            }),
+            None,
+        ) if tag.register.is_empty() => {
             let reply = reply.map(|v1::TopicReply { topic, json }| MqttReply { topic, json });
-            Ok(MqttSource { topic, json, time, publish, payload, reply }.into())
+            Ok(MqttSource {
+                topic,
+                json,
+                time,
+                publish,
+                payload,
+                reply,
+            }
+            .into())
         }
-        _ => Err(ConvertError::new("register", "a tag has only one of register, question, topic and method")),
+        _ => Err(ConvertError::new(
+            "register",
+            "a tag has only one of register, question, topic and method",
+        )),
     }
 }
 
 fn register_source(tag: &v1::Tag) -> Result<RegisterSource, ConvertError> {
-    let register = |field, text| Register::parse(text).ok_or_else(|| ConvertError::new(field, format!("{text:?} is not a register")));
-    let order = |field, number| v1::WordOrder::try_from(number).map(WordOrder::from).map_err(|_| unknown_number(field, number));
+    let register = |field, text| {
+        Register::parse(text)
+            .ok_or_else(|| ConvertError::new(field, format!("{text:?} is not a register")))
+    };
+    let order = |field, number| {
+        v1::WordOrder::try_from(number)
+            .map(WordOrder::from)
+            .map_err(|_| unknown_number(field, number))
+    };
     let bits = |bits: &v1::Bits| {
         Ok(Bits {
             first: narrow("bits.first", bits.first)?,
@@ -95,7 +266,9 @@ fn register_source(tag: &v1::Tag) -> Result<RegisterSource, ConvertError> {
         word_order: order("word_order", tag.word_order)?,
         byte_order: order("byte_order", tag.byte_order)?,
         bits: tag.bits.as_ref().map(bits).transpose()?,
-        exponent: (!tag.exponent.is_empty()).then(|| register("exponent", &tag.exponent)).transpose()?,
+        exponent: (!tag.exponent.is_empty())
+            .then(|| register("exponent", &tag.exponent))
+            .transpose()?,
         read_modify_write: tag.read_modify_write,
         trim: tag.trim,
         is_latin1: tag.latin1,
@@ -103,18 +276,30 @@ fn register_source(tag: &v1::Tag) -> Result<RegisterSource, ConvertError> {
 }
 
 pub(super) fn value_type(field: &str, text: &str) -> Result<ValueType, ConvertError> {
-    ValueType::parse(text).ok_or_else(|| ConvertError::new(field, format!("{text:?} is not a type")))
+    ValueType::parse(text)
+        .ok_or_else(|| ConvertError::new(field, format!("{text:?} is not a type")))
 }
 
 /// Narrows a `u32`, because protobuf has no smaller integer types.
 fn narrow<T: TryFrom<u32>>(field: &str, number: u32) -> Result<T, ConvertError> {
-    number.try_into().map_err(|_| ConvertError::new(field, format!("{number} is too large")))
+    number
+        .try_into()
+        .map_err(|_| ConvertError::new(field, format!("{number} is too large")))
 }
 
 impl From<&ModbusOptions> for v1::ModbusOptions {
     fn from(options: &ModbusOptions) -> Self {
-        let ModbusOptions { registers_max, bits_max, gap, write, pause, after_connect, after_timeout, loose_transaction, loose_unit } =
-            options;
+        let ModbusOptions {
+            registers_max,
+            bits_max,
+            gap,
+            write,
+            pause,
+            after_connect,
+            after_timeout,
+            loose_transaction,
+            loose_unit,
+        } = options;
         Self {
             registers_max: Some((*registers_max).into()),
             bits_max: Some((*bits_max).into()),
@@ -133,14 +318,23 @@ impl TryFrom<v1::ModbusOptions> for ModbusOptions {
     type Error = ConvertError;
     fn try_from(options: v1::ModbusOptions) -> Result<Self, ConvertError> {
         Ok(Self {
-            registers_max: options.registers_max.map_or(Ok(Self::REGISTERS_MAX), |max| narrow("registers_max", max))?,
-            bits_max: options.bits_max.map_or(Ok(Self::BITS_MAX), |max| narrow("bits_max", max))?,
+            registers_max: options
+                .registers_max
+                .map_or(Ok(Self::REGISTERS_MAX), |max| narrow("registers_max", max))?,
+            bits_max: options
+                .bits_max
+                .map_or(Ok(Self::BITS_MAX), |max| narrow("bits_max", max))?,
             gap: narrow("gap", options.gap)?,
             write: match options.write.as_str() {
                 "" | "auto" => WriteFunctions::Auto,
                 "single" => WriteFunctions::Single,
                 "multiple" => WriteFunctions::Multiple,
-                other => return Err(ConvertError::new("write", format!("{other:?} is not auto, single or multiple"))),
+                other => {
+                    return Err(ConvertError::new(
+                        "write",
+                        format!("{other:?} is not auto, single or multiple"),
+                    ));
+                }
             },
             pause: options.pause_ms.map(Duration::from_millis),
             after_connect: Duration::from_millis(options.after_connect_ms),
@@ -153,16 +347,37 @@ impl TryFrom<v1::ModbusOptions> for ModbusOptions {
 
 impl From<&LineOptions> for v1::LineOptions {
     fn from(options: &LineOptions) -> Self {
-        let LineOptions { send_end, receive_end, silence, pause, enquiry, checksum, identify, errors, lock, reply, settle, start, select } =
-            options.clone();
-        let [identify, errors, lock] =
-            [identify, errors, lock].map(|exchange| exchange.map(|LineExchange { ask, expect }| v1::LineExchange { ask, expect }));
-        let checksum = checksum.map(|LineChecksum { algorithm, is_decimal, separator, skip }| v1::LineChecksum {
-            algorithm,
-            decimal: is_decimal,
-            separator,
-            skip,
+        let LineOptions {
+            send_end,
+            receive_end,
+            silence,
+            pause,
+            enquiry,
+            checksum,
+            identify,
+            errors,
+            lock,
+            reply,
+            settle,
+            start,
+            select,
+        } = options.clone();
+        let [identify, errors, lock] = [identify, errors, lock].map(|exchange| {
+            exchange.map(|LineExchange { ask, expect }| v1::LineExchange { ask, expect })
         });
+        let checksum = checksum.map(
+            |LineChecksum {
+                 algorithm,
+                 is_decimal,
+                 separator,
+                 skip,
+             }| v1::LineChecksum {
+                algorithm,
+                decimal: is_decimal,
+                separator,
+                skip,
+            },
+        );
         Self {
             send_end,
             receive_end,
@@ -198,14 +413,22 @@ impl From<v1::LineOptions> for LineOptions {
             enquiry,
             checksum,
         } = options;
-        let [identify, errors, lock] =
-            [identify, errors, lock].map(|exchange| exchange.map(|v1::LineExchange { ask, expect }| LineExchange { ask, expect }));
-        let checksum = checksum.map(|v1::LineChecksum { algorithm, decimal, separator, skip }| LineChecksum {
-            algorithm,
-            is_decimal: decimal,
-            separator,
-            skip,
+        let [identify, errors, lock] = [identify, errors, lock].map(|exchange| {
+            exchange.map(|v1::LineExchange { ask, expect }| LineExchange { ask, expect })
         });
+        let checksum = checksum.map(
+            |v1::LineChecksum {
+                 algorithm,
+                 decimal,
+                 separator,
+                 skip,
+             }| LineChecksum {
+                algorithm,
+                is_decimal: decimal,
+                separator,
+                skip,
+            },
+        );
         Self {
             send_end,
             receive_end,
@@ -226,35 +449,91 @@ impl From<v1::LineOptions> for LineOptions {
 
 impl From<&PythonOptions> for v1::PythonOptions {
     fn from(options: &PythonOptions) -> Self {
-        let PythonOptions { code, digest, class, link, link_options, settings, open_timeout } = options.clone();
-        let settings = settings.into_iter().map(|(key, value)| (key, (&value).into())).collect();
+        let PythonOptions {
+            code,
+            digest,
+            class,
+            link,
+            link_options,
+            settings,
+            open_timeout,
+        } = options.clone();
+        let settings = settings
+            .into_iter()
+            .map(|(key, value)| (key, (&value).into()))
+            .collect();
         let open_timeout_ms = open_timeout.map(millis);
-        Self { code, digest, class_name: class, link: link.as_str().to_owned(), link_options, settings, open_timeout_ms }
+        Self {
+            code,
+            digest,
+            class_name: class,
+            link: link.as_str().to_owned(),
+            link_options,
+            settings,
+            open_timeout_ms,
+        }
     }
 }
 
 impl TryFrom<v1::PythonOptions> for PythonOptions {
     type Error = ConvertError;
     fn try_from(options: v1::PythonOptions) -> Result<Self, ConvertError> {
-        let v1::PythonOptions { code, digest, class_name, link, link_options, settings, open_timeout_ms } = options;
-        let link = PythonLink::parse(&link).ok_or_else(|| ConvertError::new("python.link", format!("{link:?} is not a valid link")))?;
-        let settings: Result<_, ConvertError> = settings.into_iter().map(|(key, value)| Ok((key, value.try_into()?))).collect();
-        let (settings, open_timeout) = (settings.map_err(|e| e.within("python.settings"))?, open_timeout_ms.map(Duration::from_millis));
-        Ok(Self { code, digest, class: class_name, link, link_options, settings, open_timeout })
+        let v1::PythonOptions {
+            code,
+            digest,
+            class_name,
+            link,
+            link_options,
+            settings,
+            open_timeout_ms,
+        } = options;
+        let link = PythonLink::parse(&link).ok_or_else(|| {
+            ConvertError::new("python.link", format!("{link:?} is not a valid link"))
+        })?;
+        let settings: Result<_, ConvertError> = settings
+            .into_iter()
+            .map(|(key, value)| Ok((key, value.try_into()?)))
+            .collect();
+        let (settings, open_timeout) = (
+            settings.map_err(|e| e.within("python.settings"))?,
+            open_timeout_ms.map(Duration::from_millis),
+        );
+        Ok(Self {
+            code,
+            digest,
+            class: class_name,
+            link,
+            link_options,
+            settings,
+            open_timeout,
+        })
     }
 }
 
 impl From<&MqttOptions> for v1::MqttOptions {
     fn from(options: &MqttOptions) -> Self {
-        let MqttOptions { login: BrokerLogin { user, password, tls }, online, request, is_partial } = options.clone();
-        let mut online = online.into_iter().map(|MqttOnline { topic, is }| v1::MqttOnline { topic, is });
+        let MqttOptions {
+            login:
+                BrokerLogin {
+                    user,
+                    password,
+                    tls,
+                },
+            online,
+            request,
+            is_partial,
+        } = options.clone();
+        let mut online = online
+            .into_iter()
+            .map(|MqttOnline { topic, is }| v1::MqttOnline { topic, is });
         Self {
             user,
             password_secret: text_or_empty(password.as_ref()),
             tls,
             online: online.next(),
             more_online: online.collect(),
-            request: request.map(|MqttRequest { topic, payload }| v1::MqttRequest { topic, payload }),
+            request: request
+                .map(|MqttRequest { topic, payload }| v1::MqttRequest { topic, payload }),
             partial: is_partial,
         }
     }
@@ -263,35 +542,108 @@ impl From<&MqttOptions> for v1::MqttOptions {
 impl TryFrom<v1::MqttOptions> for MqttOptions {
     type Error = ConvertError;
     fn try_from(options: v1::MqttOptions) -> Result<Self, ConvertError> {
-        let v1::MqttOptions { user, password_secret, tls, online, more_online, request, partial } = options;
-        let login = BrokerLogin { user, password: name_opt("password_secret", &password_secret)?, tls };
-        let online = online.into_iter().chain(more_online).map(|v1::MqttOnline { topic, is }| MqttOnline { topic, is }).collect();
-        let request = request.map(|v1::MqttRequest { topic, payload }| MqttRequest { topic, payload });
-        Ok(Self { login, online, request, is_partial: partial })
+        let v1::MqttOptions {
+            user,
+            password_secret,
+            tls,
+            online,
+            more_online,
+            request,
+            partial,
+        } = options;
+        let login = BrokerLogin {
+            user,
+            password: name_opt("password_secret", &password_secret)?,
+            tls,
+        };
+        let online = online
+            .into_iter()
+            .chain(more_online)
+            .map(|v1::MqttOnline { topic, is }| MqttOnline { topic, is })
+            .collect();
+        let request =
+            request.map(|v1::MqttRequest { topic, payload }| MqttRequest { topic, payload });
+        Ok(Self {
+            login,
+            online,
+            request,
+            is_partial: partial,
+        })
     }
 }
 
 impl From<&PublishSpec> for v1::Publish {
     fn from(publish: &PublishSpec) -> Self {
-        let PublishSpec { mqtt, epics, prefix, tags, login: BrokerLogin { user, password, tls } } = publish.clone();
-        Self { mqtt, prefix, tags, user, password_secret: text_or_empty(password.as_ref()), tls, epics: epics.as_ref().map(Into::into) }
+        let PublishSpec {
+            mqtt,
+            epics,
+            prefix,
+            tags,
+            login:
+                BrokerLogin {
+                    user,
+                    password,
+                    tls,
+                },
+        } = publish.clone();
+        Self {
+            mqtt,
+            prefix,
+            tags,
+            user,
+            password_secret: text_or_empty(password.as_ref()),
+            tls,
+            epics: epics.as_ref().map(Into::into),
+        }
     }
 }
 
 impl TryFrom<v1::Publish> for PublishSpec {
     type Error = ConvertError;
-    fn try_from(v1::Publish { mqtt, prefix, tags, user, password_secret, tls, epics }: v1::Publish) -> Result<Self, ConvertError> {
+    fn try_from(
+        v1::Publish {
+            mqtt,
+            prefix,
+            tags,
+            user,
+            password_secret,
+            tls,
+            epics,
+        }: v1::Publish,
+    ) -> Result<Self, ConvertError> {
         let epics = epics.map(TryInto::try_into).transpose()?;
-        Ok(Self { mqtt, epics, prefix, tags, login: BrokerLogin { user, password: name_opt("password_secret", &password_secret)?, tls } })
+        Ok(Self {
+            mqtt,
+            epics,
+            prefix,
+            tags,
+            login: BrokerLogin {
+                user,
+                password: name_opt("password_secret", &password_secret)?,
+                tls,
+            },
+        })
     }
 }
 
 impl From<&EpicsPublish> for v1::EpicsPublish {
-    fn from(EpicsPublish { ca, pva, ioc_types, clients, beacons }: &EpicsPublish) -> Self {
+    fn from(
+        EpicsPublish {
+            ca,
+            pva,
+            ioc_types,
+            clients,
+            beacons,
+        }: &EpicsPublish,
+    ) -> Self {
         let client = |EpicsClient { from, writes }: &EpicsClient| v1::EpicsClient {
             network: from.to_string(),
             writes: *writes != EpicsWrites::Never,
-            token_secret: if let EpicsWrites::Token(secret) = writes { secret.to_string() } else { String::new() },
+            token_secret: if let EpicsWrites::Token(secret) = writes {
+                secret.to_string()
+            } else {
+                String::new()
+            },
         };
         Self {
             ca: *ca,
@@ -305,34 +657,96 @@ impl From<&EpicsPublish> for v1::EpicsPublish {
 
 impl TryFrom<v1::EpicsPublish> for EpicsPublish {
     type Error = ConvertError;
-    fn try_from(v1::EpicsPublish { ca, pva, ioc_types, clients, beacons }: v1::EpicsPublish) -> Result<Self, ConvertError> {
-        let invalid = |field, text: &str| ConvertError::new(field, format!("{text:?} is not a valid IPv4 address or network"));
-        let client = |v1::EpicsClient { network, writes, token_secret }| {
+    fn try_from(
+        v1::EpicsPublish {
+            ca,
+            pva,
+            ioc_types,
+            clients,
+            beacons,
+        }: v1::EpicsPublish,
+    ) -> Result<Self, ConvertError> {
+        let invalid = |field, text: &str| {
+            ConvertError::new(
+                field,
+                format!("{text:?} is not a valid IPv4 address or network"),
+            )
+        };
+        let client = |v1::EpicsClient {
+                          network,
+                          writes,
+                          token_secret,
+                      }| {
             let writes = match name_opt("epics.clients.token_secret", &token_secret)? {
                 _ if !writes => EpicsWrites::Never,
                 secret => secret.map_or(EpicsWrites::Anonymous, EpicsWrites::Token),
             };
-            Ok(EpicsClient { from: Network::parse(&network).ok_or_else(|| invalid("epics.clients.network", &network))?, writes })
+            Ok(EpicsClient {
+                from: Network::parse(&network)
+                    .ok_or_else(|| invalid("epics.clients.network", &network))?,
+                writes,
+            })
         };
-        let beacons = beacons.iter().map(|text| text.parse().map_err(|_| invalid("epics.beacons", text))).collect::<Result<_, _>>()?;
-        Ok(Self { ca, pva, ioc_types, clients: clients.into_iter().map(client).collect::<Result<_, ConvertError>>()?, beacons })
+        let beacons = beacons
+            .iter()
+            .map(|text| text.parse().map_err(|_| invalid("epics.beacons", text)))
+            .collect::<Result<_, _>>()?;
+        Ok(Self {
+            ca,
+            pva,
+            ioc_types,
+            clients: clients
+                .into_iter()
+                .map(client)
+                .collect::<Result<_, ConvertError>>()?,
+            beacons,
+        })
     }
 }
 
 impl From<&ServerOptions> for v1::ServerOptions {
     fn from(options: &ServerOptions) -> Self {
-        let ServerOptions { fingerprint, is_unencrypted, certificate, user, password, equipment_id } = options.clone();
-        let [certificate_secret, password_secret] = [certificate, password].map(|secret| text_or_empty(secret.as_ref()));
-        Self { fingerprint, unencrypted: is_unencrypted, certificate_secret, user, password_secret, equipment_id }
+        let ServerOptions {
+            fingerprint,
+            is_unencrypted,
+            certificate,
+            user,
+            password,
+            equipment_id,
+        } = options.clone();
+        let [certificate_secret, password_secret] =
+            [certificate, password].map(|secret| text_or_empty(secret.as_ref()));
+        Self {
+            fingerprint,
+            unencrypted: is_unencrypted,
+            certificate_secret,
+            user,
+            password_secret,
+            equipment_id,
+        }
     }
 }
 
 impl TryFrom<v1::ServerOptions> for ServerOptions {
     type Error = ConvertError;
     fn try_from(options: v1::ServerOptions) -> Result<Self, ConvertError> {
-        let v1::ServerOptions { fingerprint, unencrypted, certificate_secret, user, password_secret, equipment_id } = options;
+        let v1::ServerOptions {
+            fingerprint,
+            unencrypted,
+            certificate_secret,
+            user,
+            password_secret,
+            equipment_id,
+        } = options;
         let certificate = name_opt("server.certificate_secret", &certificate_secret)?;
         let password = name_opt("server.password_secret", &password_secret)?;
-        Ok(Self { fingerprint, is_unencrypted: unencrypted, certificate, user, password, equipment_id })
+        Ok(Self {
+            fingerprint,
+            is_unencrypted: unencrypted,
+            certificate,
+            user,
+            password,
+            equipment_id,
+        })
     }
 }

@@ -8,7 +8,11 @@ use labkeeper_model::{ErrorCode, Message};
 /// Returns an error message for clients, including the remedy of its code.
 #[must_use]
 pub fn error(code: ErrorCode, message: impl Into<String>) -> v1::Error {
-    v1::Error { code: code.to_string(), message: message.into(), remedy: code.remedy().to_owned() }
+    v1::Error {
+        code: code.to_string(),
+        message: message.into(),
+        remedy: code.remedy().to_owned(),
+    }
 }
 
 impl From<&(ErrorCode, Message)> for v1::Error {
@@ -26,9 +30,20 @@ impl From<&(ErrorCode, String)> for v1::Error {
 impl TryFrom<v1::Error> for (ErrorCode, String) {
     type Error = ConvertError;
     fn try_from(error: v1::Error) -> Result<Self, ConvertError> {
-        let code = error.code.strip_prefix("LAB").and_then(|digits| digits.parse().ok()).and_then(ErrorCode::from_number);
-        let code =
-            code.ok_or_else(|| ConvertError::new("code", format!("{:?} is not an error code that this version knows", error.code)))?;
+        let code = error
+            .code
+            .strip_prefix("LAB")
+            .and_then(|digits| digits.parse().ok())
+            .and_then(ErrorCode::from_number);
+        let code = code.ok_or_else(|| {
+            ConvertError::new(
+                "code",
+                format!(
+                    "{:?} is not an error code that this version knows",
+                    error.code
+                ),
+            )
+        })?;
         Ok((code, error.message))
     }
 }
@@ -46,7 +61,16 @@ impl From<&Problem> for v1::SiteProblem {
 
 impl From<v1::SiteProblem> for Problem {
     fn from(problem: v1::SiteProblem) -> Self {
-        let severity = if problem.is_error { Severity::Error } else { Severity::Warning };
-        Self { severity, path: problem.path, message: problem.what.into(), remedy: problem.remedy.into() }
+        let severity = if problem.is_error {
+            Severity::Error
+        } else {
+            Severity::Warning
+        };
+        Self {
+            severity,
+            path: problem.path,
+            message: problem.what.into(),
+            remedy: problem.remedy.into(),
+        }
     }
 }

@@ -5,12 +5,16 @@ use super::site::{millis, name_opt, text_or_empty};
 use super::{ConvertError, name, tag_path};
 use crate::v1;
 use labkeeper_model::Name;
-use labkeeper_model::site::{ConditionSpec, HeaderSource, InterlockSpec, InterlockStage, MailSpec, RouteSpec, Webhook};
+use labkeeper_model::site::{
+    ConditionSpec, HeaderSource, InterlockSpec, InterlockStage, MailSpec, RouteSpec, Webhook,
+};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(super) fn group_to_wire(devices: &[Name]) -> v1::Group {
-    v1::Group { devices: devices.iter().map(ToString::to_string).collect() }
+    v1::Group {
+        devices: devices.iter().map(ToString::to_string).collect(),
+    }
 }
 
 pub(super) fn names(field: &str, texts: &[String]) -> Result<Vec<Name>, ConvertError> {
@@ -20,20 +24,33 @@ pub(super) fn names(field: &str, texts: &[String]) -> Result<Vec<Name>, ConvertE
 impl From<&ConditionSpec> for v1::Condition {
     fn from(condition: &ConditionSpec) -> Self {
         let ConditionSpec { description, expr } = condition;
-        Self { description: description.clone(), expr: expr.clone() }
+        Self {
+            description: description.clone(),
+            expr: expr.clone(),
+        }
     }
 }
 
 impl TryFrom<v1::Condition> for ConditionSpec {
     type Error = ConvertError;
     fn try_from(condition: v1::Condition) -> Result<Self, ConvertError> {
-        Ok(Self { description: condition.description, expr: condition.expr })
+        Ok(Self {
+            description: condition.description,
+            expr: condition.expr,
+        })
     }
 }
 
 impl From<&InterlockSpec> for v1::Interlock {
     fn from(interlock: &InterlockSpec) -> Self {
-        let InterlockSpec { description, stage, require, tags, max_age, priority } = interlock;
+        let InterlockSpec {
+            description,
+            stage,
+            require,
+            tags,
+            max_age,
+            priority,
+        } = interlock;
         Self {
             description: description.clone(),
             stage: stage.as_str().to_owned(),
@@ -48,13 +65,28 @@ impl From<&InterlockSpec> for v1::Interlock {
 impl TryFrom<v1::Interlock> for InterlockSpec {
     type Error = ConvertError;
     fn try_from(interlock: v1::Interlock) -> Result<Self, ConvertError> {
-        let stage = InterlockStage::ALL.iter().find(|(_, keyword)| *keyword == interlock.stage).map(|(stage, _)| *stage);
-        let unknown = || ConvertError::new("stage", format!("{:?} is not one of permit, interlock, protect", interlock.stage));
+        let stage = InterlockStage::ALL
+            .iter()
+            .find(|(_, keyword)| *keyword == interlock.stage)
+            .map(|(stage, _)| *stage);
+        let unknown = || {
+            ConvertError::new(
+                "stage",
+                format!(
+                    "{:?} is not one of permit, interlock, protect",
+                    interlock.stage
+                ),
+            )
+        };
         Ok(Self {
             stage: stage.ok_or_else(unknown)?,
             description: interlock.description,
             require: interlock.require,
-            tags: interlock.tags.iter().map(|tag| tag_path("tags", tag)).collect::<Result<_, _>>()?,
+            tags: interlock
+                .tags
+                .iter()
+                .map(|tag| tag_path("tags", tag))
+                .collect::<Result<_, _>>()?,
             max_age: Duration::from_millis(interlock.max_age_ms),
             priority: priority("priority", &interlock.priority)?,
         })
@@ -63,8 +95,22 @@ impl TryFrom<v1::Interlock> for InterlockSpec {
 
 impl From<&RouteSpec> for v1::Route {
     fn from(route: &RouteSpec) -> Self {
-        let RouteSpec { webhook, email, min_priority, segments, hours, resolved, together, template, headers, success } = route;
-        let hours_to_wire = |(from, until): (u16, u16)| v1::Hours { from_min: from.into(), until_min: until.into() };
+        let RouteSpec {
+            webhook,
+            email,
+            min_priority,
+            segments,
+            hours,
+            resolved,
+            together,
+            template,
+            headers,
+            success,
+        } = route;
+        let hours_to_wire = |(from, until): (u16, u16)| v1::Hours {
+            from_min: from.into(),
+            until_min: until.into(),
+        };
         let (webhook, webhook_secret) = match webhook {
             Some(Webhook::Url(url)) => (url.clone(), String::new()),
             Some(Webhook::Secret(name)) => (String::new(), name.to_string()),
@@ -75,7 +121,9 @@ impl From<&RouteSpec> for v1::Route {
         for (header, source) in headers {
             match source {
                 HeaderSource::Text(text) => header_texts.insert(header.clone(), text.clone()),
-                HeaderSource::Secret(secret) => header_secrets.insert(header.clone(), secret.to_string()),
+                HeaderSource::Secret(secret) => {
+                    header_secrets.insert(header.clone(), secret.to_string())
+                }
             };
         }
         Self {
@@ -99,17 +147,40 @@ impl TryFrom<v1::Route> for RouteSpec {
     type Error = ConvertError;
     fn try_from(route: v1::Route) -> Result<Self, ConvertError> {
         let minute = |minute: u32| {
-            u16::try_from(minute).map_err(|_| ConvertError::new("hours", format!("{minute} is not a valid minute of the day")))
+            u16::try_from(minute).map_err(|_| {
+                ConvertError::new(
+                    "hours",
+                    format!("{minute} is not a valid minute of the day"),
+                )
+            })
         };
         let webhook = match name_opt("webhook_secret", &route.webhook_secret)? {
             secret if route.webhook.is_empty() => secret.map(Webhook::Secret),
             None => Some(Webhook::Url(route.webhook)),
-            Some(_) => return Err(ConvertError::new("webhook_secret", "cannot be set together with webhook")),
+            Some(_) => {
+                return Err(ConvertError::new(
+                    "webhook_secret",
+                    "cannot be set together with webhook",
+                ));
+            }
         };
-        let mut headers: BTreeMap<_, _> = route.headers.into_iter().map(|(header, text)| (header, HeaderSource::Text(text))).collect();
+        let mut headers: BTreeMap<_, _> = route
+            .headers
+            .into_iter()
+            .map(|(header, text)| (header, HeaderSource::Text(text)))
+            .collect();
         for (header, secret) in route.header_secrets {
-            if headers.insert(header, HeaderSource::Secret(name("header_secrets", &secret)?)).is_some() {
-                return Err(ConvertError::new("header_secrets", "names a header that is also in headers"));
+            if headers
+                .insert(
+                    header,
+                    HeaderSource::Secret(name("header_secrets", &secret)?),
+                )
+                .is_some()
+            {
+                return Err(ConvertError::new(
+                    "header_secrets",
+                    "names a header that is also in headers",
+                ));
             }
         }
         Ok(Self {
@@ -117,7 +188,12 @@ impl TryFrom<v1::Route> for RouteSpec {
             email: route.email,
             min_priority: priority("min_priority", &route.min_priority)?,
             segments: names("segments", &route.segments)?,
-            hours: route.hours.map(|hours| Ok::<_, ConvertError>((minute(hours.from_min)?, minute(hours.until_min)?))).transpose()?,
+            hours: route
+                .hours
+                .map(|hours| {
+                    Ok::<_, ConvertError>((minute(hours.from_min)?, minute(hours.until_min)?))
+                })
+                .transpose()?,
             resolved: route.resolved,
             together: route.together,
             template: (!route.template.is_empty()).then_some(route.template),
@@ -129,14 +205,40 @@ impl TryFrom<v1::Route> for RouteSpec {
 
 impl From<&MailSpec> for v1::Mail {
     fn from(mail: &MailSpec) -> Self {
-        let MailSpec { server, from, tls, user, password } = mail.clone();
-        Self { server, from, tls, user: user.unwrap_or_default(), password_secret: text_or_empty(password.as_ref()) }
+        let MailSpec {
+            server,
+            from,
+            tls,
+            user,
+            password,
+        } = mail.clone();
+        Self {
+            server,
+            from,
+            tls,
+            user: user.unwrap_or_default(),
+            password_secret: text_or_empty(password.as_ref()),
+        }
     }
 }
 
 impl TryFrom<v1::Mail> for MailSpec {
     type Error = ConvertError;
-    fn try_from(v1::Mail { server, from, tls, user, password_secret }: v1::Mail) -> Result<Self, ConvertError> {
-        Ok(Self { server, from, tls, user: (!user.is_empty()).then_some(user), password: name_opt("password_secret", &password_secret)? })
+    fn try_from(
+        v1::Mail {
+            server,
+            from,
+            tls,
+            user,
+            password_secret,
+        }: v1::Mail,
+    ) -> Result<Self, ConvertError> {
+        Ok(Self {
+            server,
+            from,
+            tls,
+            user: (!user.is_empty()).then_some(user),
+            password: name_opt("password_secret", &password_secret)?,
+        })
     }
 }

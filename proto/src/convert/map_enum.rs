@@ -1,7 +1,8 @@
 //! A macro for one-to-one conversions between an enum and its wire enum.
 
-/// Generates both directions of a conversion from one list of `ModelVariant => WireVariant,` pairs. Both matches are exhaustive, so a new
-/// variant of either enum does not compile until it is listed.
+/// Generates both directions of a conversion from one list of `ModelVariant => WireVariant,` pairs.
+/// Both matches are exhaustive, so a new variant of either enum does not compile until it is
+/// listed.
 ///
 /// | form | to the wire | from the wire |
 /// |---|---|---|
@@ -9,8 +10,8 @@
 /// | `impl Model => Wire { pairs } Unspecified => value` | `From` | `From` |
 /// | `fn to_wire; fn from_wire; Model => Wire { pairs } Unspecified => None` | a function | a function that returns an `Option` |
 ///
-/// The last form is for crates that define neither enum and therefore cannot implement the traits. Omit its `Unspecified => None` if the
-/// wire enum has no such variant.
+/// The last form is for crates that define neither enum and therefore cannot implement the traits.
+/// Omit its `Unspecified => None` if the wire enum has no such variant.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! map_enum {

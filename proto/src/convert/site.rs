@@ -1,7 +1,7 @@
 //! Converts the site configuration: segments and devices.
 //!
-//! Durations are encoded as whole milliseconds, rounded up so that a short one never becomes zero. Registers, types and drivers are encoded
-//! as their keywords in a site file.
+//! Durations are encoded as whole milliseconds, rounded up so that a short one never becomes zero.
+//! Registers, types and drivers are encoded as their keywords in a site file.
 
 use super::alarm::priority;
 use super::interlock::{group_to_wire, names};
@@ -9,7 +9,8 @@ use super::{ConvertError, fencing, name, unknown_number, value_opt};
 use crate::v1;
 use labkeeper_model::Name;
 use labkeeper_model::site::{
-    Alive, DeviceSpec, DriverKind, Heartbeat, ModbusOptions, MqttOptions, Priority, SegmentSpec, ServerOptions, SinkSpec, SiteSpec, TagSpec,
+    Alive, DeviceSpec, DriverKind, Heartbeat, ModbusOptions, MqttOptions, Priority, SegmentSpec,
+    ServerOptions, SinkSpec, SiteSpec, TagSpec,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,19 +46,47 @@ impl From<&SiteSpec> for v1::Site {
             failback_ms: failback_ms(*failback),
             timezone: timezone.clone(),
             phone_writes: *phone_writes,
-            resume_within_ms: (*resume_within != SiteSpec::RESUME_WITHIN_DEFAULT).then(|| millis(*resume_within)),
+            resume_within_ms: (*resume_within != SiteSpec::RESUME_WITHIN_DEFAULT)
+                .then(|| millis(*resume_within)),
             resume_unattended: *resume_unattended,
             no_browser_editing: !browser_editing,
-            segments: segments.iter().map(|(name, segment)| (name.to_string(), segment.into())).collect(),
-            devices: devices.iter().map(|(name, device)| (name.to_string(), device.into())).collect(),
-            groups: groups.iter().map(|(name, devices)| (name.to_string(), group_to_wire(devices))).collect(),
-            conditions: conditions.iter().map(|(name, condition)| (name.to_string(), condition.into())).collect(),
-            interlocks: interlocks.iter().map(|(name, interlock)| (name.to_string(), interlock.into())).collect(),
-            classes: classes.iter().map(|(name, class)| (name.to_string(), class.into())).collect(),
-            routes: routes.iter().map(|(name, route)| (name.to_string(), route.into())).collect(),
+            segments: segments
+                .iter()
+                .map(|(name, segment)| (name.to_string(), segment.into()))
+                .collect(),
+            devices: devices
+                .iter()
+                .map(|(name, device)| (name.to_string(), device.into()))
+                .collect(),
+            groups: groups
+                .iter()
+                .map(|(name, devices)| (name.to_string(), group_to_wire(devices)))
+                .collect(),
+            conditions: conditions
+                .iter()
+                .map(|(name, condition)| (name.to_string(), condition.into()))
+                .collect(),
+            interlocks: interlocks
+                .iter()
+                .map(|(name, interlock)| (name.to_string(), interlock.into()))
+                .collect(),
+            classes: classes
+                .iter()
+                .map(|(name, class)| (name.to_string(), class.into()))
+                .collect(),
+            routes: routes
+                .iter()
+                .map(|(name, route)| (name.to_string(), route.into()))
+                .collect(),
             mail: mail.as_deref().map(Into::into),
-            sinks: sinks.iter().map(|(name, sink)| (name.to_string(), sink.into())).collect(),
-            publish: publish.iter().map(|(name, publish)| (name.to_string(), publish.into())).collect(),
+            sinks: sinks
+                .iter()
+                .map(|(name, sink)| (name.to_string(), sink.into()))
+                .collect(),
+            publish: publish
+                .iter()
+                .map(|(name, publish)| (name.to_string(), publish.into()))
+                .collect(),
         }
     }
 }
@@ -70,38 +99,57 @@ impl TryFrom<v1::Site> for SiteSpec {
             Some(0) => None,
             Some(ms) => Some(Duration::from_millis(ms)),
         };
-        let (segments, devices) = (named_map("segments", site.segments)?, named_map("devices", site.devices)?);
-        let group = |(key, group): (String, v1::Group)| Ok((name("groups", &key)?, names("devices", &group.devices)?));
+        let (segments, devices) = (
+            named_map("segments", site.segments)?,
+            named_map("devices", site.devices)?,
+        );
+        let group = |(key, group): (String, v1::Group)| {
+            Ok((name("groups", &key)?, names("devices", &group.devices)?))
+        };
         Ok(Self {
             name: site.name,
             failback,
             timezone: site.timezone,
             phone_writes: site.phone_writes,
-            resume_within: site.resume_within_ms.map_or(Self::RESUME_WITHIN_DEFAULT, Duration::from_millis),
+            resume_within: site
+                .resume_within_ms
+                .map_or(Self::RESUME_WITHIN_DEFAULT, Duration::from_millis),
             resume_unattended: site.resume_unattended,
             browser_editing: !site.no_browser_editing,
             segments,
             devices,
-            groups: site.groups.into_iter().map(group).collect::<Result<_, ConvertError>>()?,
+            groups: site
+                .groups
+                .into_iter()
+                .map(group)
+                .collect::<Result<_, ConvertError>>()?,
             conditions: named_map("conditions", site.conditions)?,
             interlocks: named_map("interlocks", site.interlocks)?,
             classes: named_map("classes", site.classes)?,
             routes: named_map("routes", site.routes)?,
-            mail: site.mail.map(|mail| mail.try_into().map(Box::new)).transpose()?,
+            mail: site
+                .mail
+                .map(|mail| mail.try_into().map(Box::new))
+                .transpose()?,
             sinks: named_map("sinks", site.sinks)?,
             publish: named_map("publish", site.publish)?,
         })
     }
 }
 
-/// Omits the default, so that the bytes are the same whether or not the writing version supports failback.
+/// Omits the default, so that the bytes are the same whether or not the writing version supports
+/// failback.
 fn failback_ms(failback: Option<Duration>) -> Option<u64> {
     (failback != Some(SiteSpec::FAILBACK_DEFAULT)).then(|| failback.map_or(0, millis))
 }
 
 /// Omits the default, for the same reason as `failback_ms`.
 fn comm_priority(priority: Priority) -> String {
-    if priority == Priority::default() { String::new() } else { priority.as_str().to_owned() }
+    if priority == Priority::default() {
+        String::new()
+    } else {
+        priority.as_str().to_owned()
+    }
 }
 
 /// Returns the value as text, or an empty string for `None`.
@@ -123,36 +171,75 @@ pub(super) fn named_map<W, M: TryFrom<W, Error = ConvertError>>(
         let value = M::try_from(value).map_err(|e| e.within(&key).within(field))?;
         Ok((name(field, &key)?, value))
     };
-    // Collecting fills the nodes of the tree. Inserting sorted keys one by one would leave them half empty.
+    // Collecting fills the nodes of the tree. Inserting sorted keys one by one would leave them
+    // half empty.
     map.into_iter().map(convert).collect()
 }
 
 impl From<&SinkSpec> for v1::Sink {
     fn from(sink: &SinkSpec) -> Self {
-        let SinkSpec { postgres, nats, stream, subject, tags, password } = sink.clone();
-        Self { postgres, tags, nats, stream, subject, password_secret: text_or_empty(password.as_ref()) }
+        let SinkSpec {
+            postgres,
+            nats,
+            stream,
+            subject,
+            tags,
+            password,
+        } = sink.clone();
+        Self {
+            postgres,
+            tags,
+            nats,
+            stream,
+            subject,
+            password_secret: text_or_empty(password.as_ref()),
+        }
     }
 }
 
 impl TryFrom<v1::Sink> for SinkSpec {
     type Error = ConvertError;
-    fn try_from(v1::Sink { postgres, tags, nats, stream, subject, password_secret }: v1::Sink) -> Result<Self, ConvertError> {
-        Ok(Self { postgres, nats, stream, subject, tags, password: name_opt("password_secret", &password_secret)? })
+    fn try_from(
+        v1::Sink {
+            postgres,
+            tags,
+            nats,
+            stream,
+            subject,
+            password_secret,
+        }: v1::Sink,
+    ) -> Result<Self, ConvertError> {
+        Ok(Self {
+            postgres,
+            nats,
+            stream,
+            subject,
+            tags,
+            password: name_opt("password_secret", &password_secret)?,
+        })
     }
 }
 
 impl From<&SegmentSpec> for v1::Segment {
     fn from(segment: &SegmentSpec) -> Self {
         let SegmentSpec { description, home } = segment;
-        Self { description: description.clone(), home: home.as_ref().map_or_else(String::new, ToString::to_string) }
+        Self {
+            description: description.clone(),
+            home: home.as_ref().map_or_else(String::new, ToString::to_string),
+        }
     }
 }
 
 impl TryFrom<v1::Segment> for SegmentSpec {
     type Error = ConvertError;
     fn try_from(segment: v1::Segment) -> Result<Self, ConvertError> {
-        let home = (!segment.home.is_empty()).then(|| name("home", &segment.home)).transpose()?;
-        Ok(Self { description: segment.description, home })
+        let home = (!segment.home.is_empty())
+            .then(|| name("home", &segment.home))
+            .transpose()?;
+        Ok(Self {
+            description: segment.description,
+            home,
+        })
     }
 }
 
@@ -197,7 +284,10 @@ impl From<&DeviceSpec> for v1::Device {
             watchdog_ms: watchdog.map(millis),
             on_lease_loss: fencing::loss_to_wire(*on_lease_loss).into(),
             simulate: simulate.clone().unwrap_or_default(),
-            tags: tags.iter().map(|(name, tag)| (name.to_string(), tag.into())).collect(),
+            tags: tags
+                .iter()
+                .map(|(name, tag)| (name.to_string(), tag.into()))
+                .collect(),
             exclusive: *exclusive,
             no_setpoint_alarm: !setpoint_alarm,
             comm_priority: self::comm_priority(*comm_priority),
@@ -205,12 +295,21 @@ impl From<&DeviceSpec> for v1::Device {
             max_age_ms: max_age.map(millis),
             heartbeat: heartbeat
                 .as_ref()
-                .map(|Heartbeat { tag, every }| v1::DeviceHeartbeat { tag: tag.to_string(), every_ms: millis(*every) }),
-            alive: alive.as_ref().map(|Alive { tag, equals, changes_within }| v1::DeviceAlive {
-                tag: tag.to_string(),
-                equals: equals.as_ref().map(Into::into),
-                changes_within_ms: changes_within.map(millis),
-            }),
+                .map(|Heartbeat { tag, every }| v1::DeviceHeartbeat {
+                    tag: tag.to_string(),
+                    every_ms: millis(*every),
+                }),
+            alive: alive.as_ref().map(
+                |Alive {
+                     tag,
+                     equals,
+                     changes_within,
+                 }| v1::DeviceAlive {
+                    tag: tag.to_string(),
+                    equals: equals.as_ref().map(Into::into),
+                    changes_within_ms: changes_within.map(millis),
+                },
+            ),
             modbus: (*modbus != ModbusOptions::default()).then(|| modbus.into()),
             line: (**line != driver.line_default()).then(|| (&**line).into()),
             mqtt: (**mqtt != MqttOptions::default()).then(|| (&**mqtt).into()),
@@ -224,10 +323,18 @@ impl From<&DeviceSpec> for v1::Device {
 impl TryFrom<v1::Device> for DeviceSpec {
     type Error = ConvertError;
     fn try_from(device: v1::Device) -> Result<Self, ConvertError> {
-        let driver = DriverKind::parse(&device.driver)
-            .ok_or_else(|| ConvertError::new("driver", format!("this version has no driver {:?}", device.driver)))?;
-        let unit_id =
-            device.unit_id.try_into().map_err(|_| ConvertError::new("unit_id", format!("{} is not between 0 and 255", device.unit_id)))?;
+        let driver = DriverKind::parse(&device.driver).ok_or_else(|| {
+            ConvertError::new(
+                "driver",
+                format!("this version has no driver {:?}", device.driver),
+            )
+        })?;
+        let unit_id = device.unit_id.try_into().map_err(|_| {
+            ConvertError::new(
+                "unit_id",
+                format!("{} is not between 0 and 255", device.unit_id),
+            )
+        })?;
         Ok(Self {
             segment: name("segment", &device.segment)?,
             description: device.description,
@@ -253,8 +360,12 @@ impl TryFrom<v1::Device> for DeviceSpec {
             max_age: device.max_age_ms.map(Duration::from_millis),
             heartbeat: device.heartbeat.as_ref().map(heartbeat).transpose()?,
             alive: device.alive.map(alive).transpose()?,
-            modbus: ModbusOptions::try_from(device.modbus.unwrap_or_default()).map_err(|e| e.within("modbus"))?,
-            line: device.line.map_or_else(|| driver.line_default(), Into::into).into(),
+            modbus: ModbusOptions::try_from(device.modbus.unwrap_or_default())
+                .map_err(|e| e.within("modbus"))?,
+            line: device
+                .line
+                .map_or_else(|| driver.line_default(), Into::into)
+                .into(),
             mqtt: MqttOptions::try_from(device.mqtt.unwrap_or_default())?.into(),
             server: ServerOptions::try_from(device.server.unwrap_or_default())?.into(),
             quirks: device.quirks,
@@ -272,5 +383,8 @@ fn alive(wire: v1::DeviceAlive) -> Result<Alive, ConvertError> {
 }
 
 fn heartbeat(wire: &v1::DeviceHeartbeat) -> Result<Heartbeat, ConvertError> {
-    Ok(Heartbeat { tag: name("heartbeat.tag", &wire.tag)?, every: Duration::from_millis(wire.every_ms) })
+    Ok(Heartbeat {
+        tag: name("heartbeat.tag", &wire.tag)?,
+        every: Duration::from_millis(wire.every_ms),
+    })
 }

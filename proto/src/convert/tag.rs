@@ -1,12 +1,13 @@
-//! Converts the configuration of one tag. An unspecified enum gets the same default as in a site file.
+//! Converts the configuration of one tag. An unspecified enum gets the same default as in a site
+//! file.
 
 use super::site::{millis, name_opt, text_or_empty};
 use super::{ConvertError, driver, name, unknown_number, value_opt};
 use crate::{map_enum, v1};
 use labkeeper_model::TagPath;
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmSpec, ArraySpec, Done, ElementType, FormerName, Labels, Limits, NoValueCodes, Recording, TagDisplay, TagSpec,
-    Takeover, Verify, WordOrder,
+    Access, ActionSpec, AlarmSpec, ArraySpec, Done, ElementType, FormerName, Labels, Limits,
+    NoValueCodes, Recording, TagDisplay, TagSpec, Takeover, Verify, WordOrder,
 };
 use std::time::Duration;
 
@@ -57,9 +58,10 @@ impl From<&TagSpec> for v1::Tag {
             limits: limits.map(Into::into),
             verify: verify.as_ref().map(Into::into),
             stop: text_or_empty(stop.as_ref()),
-            done: done
-                .as_ref()
-                .map(|Done { tag, equals }| v1::TagDone { tag: tag.to_string(), equals: equals.iter().map(Into::into).collect() }),
+            done: done.as_ref().map(|Done { tag, equals }| v1::TagDone {
+                tag: tag.to_string(),
+                equals: equals.iter().map(Into::into).collect(),
+            }),
             takeover: v1::Takeover::from(*takeover).into(),
             safe: safe.as_ref().map(Into::into),
             dangerous: *dangerous,
@@ -67,17 +69,31 @@ impl From<&TagSpec> for v1::Tag {
             measure_needs_operate: *measure_needs_operate,
             two_person: *two_person,
             alarms: alarms.iter().map(Into::into).collect(),
-            action: action.as_ref().map(|ActionSpec { probe, within, timeout, parameters, needs_value }| v1::Action {
-                probe: text_or_empty(probe.as_ref()),
-                within_ms: within.map(millis),
-                timeout_ms: timeout.map(millis),
-                parameters: parameters.clone(),
-                needs_value: *needs_value,
-            }),
+            action: action.as_ref().map(
+                |ActionSpec {
+                     probe,
+                     within,
+                     timeout,
+                     parameters,
+                     needs_value,
+                 }| v1::Action {
+                    probe: text_or_empty(probe.as_ref()),
+                    within_ms: within.map(millis),
+                    timeout_ms: timeout.map(millis),
+                    parameters: parameters.clone(),
+                    needs_value: *needs_value,
+                },
+            ),
             select_ms: select.map(millis),
             ramp_per_s: *ramp_per_s,
             record: recording_to_wire(*record),
-            was: was.iter().map(|FormerName { tag, factor }| v1::FormerName { tag: tag.to_string(), factor: *factor }).collect(),
+            was: was
+                .iter()
+                .map(|FormerName { tag, factor }| v1::FormerName {
+                    tag: tag.to_string(),
+                    factor: *factor,
+                })
+                .collect(),
             poll_ms: poll.map(millis),
             on_request: *on_request,
             max_age_ms: max_age.map(millis),
@@ -88,7 +104,9 @@ impl From<&TagSpec> for v1::Tag {
             invalid: match invalid {
                 NoValueCodes::Never => None,
                 NoValueCodes::TypeDefault => Some(v1::InvalidCodes::default()),
-                NoValueCodes::Codes(codes) => Some(v1::InvalidCodes { codes: codes.clone() }),
+                NoValueCodes::Codes(codes) => Some(v1::InvalidCodes {
+                    codes: codes.clone(),
+                }),
             },
             ..driver::source_to_wire(source)
         }
@@ -98,28 +116,44 @@ impl From<&TagSpec> for v1::Tag {
 impl TryFrom<v1::Tag> for TagSpec {
     type Error = ConvertError;
     fn try_from(tag: v1::Tag) -> Result<Self, ConvertError> {
-        let (source, value_type) = (driver::source(&tag)?, driver::value_type("type", &tag.r#type)?);
+        let (source, value_type) = (
+            driver::source(&tag)?,
+            driver::value_type("type", &tag.r#type)?,
+        );
         let alarms = tag.alarms.into_iter().enumerate();
         Ok(Self {
             description: tag.description,
             source,
             value_type,
-            access: v1::Access::try_from(tag.access).map_err(|_| unknown_number("access", tag.access))?.into(),
+            access: v1::Access::try_from(tag.access)
+                .map_err(|_| unknown_number("access", tag.access))?
+                .into(),
             unit: tag.unit,
             scale: tag.scale,
             offset: tag.offset,
             deadband: tag.deadband,
             limits: tag.limits.map(Into::into),
-            verify: tag.verify.map(|v| Verify::try_from(v).map_err(|e| e.within("verify"))).transpose()?,
+            verify: tag
+                .verify
+                .map(|v| Verify::try_from(v).map_err(|e| e.within("verify")))
+                .transpose()?,
             stop: name_opt("stop", &tag.stop)?,
-            done: tag.done.map(done_from_wire).transpose().map_err(|e| e.within("done"))?,
-            takeover: v1::Takeover::try_from(tag.takeover).map_err(|_| unknown_number("takeover", tag.takeover))?.into(),
+            done: tag
+                .done
+                .map(done_from_wire)
+                .transpose()
+                .map_err(|e| e.within("done"))?,
+            takeover: v1::Takeover::try_from(tag.takeover)
+                .map_err(|_| unknown_number("takeover", tag.takeover))?
+                .into(),
             safe: value_opt(tag.safe).map_err(|e| e.within("safe"))?,
             dangerous: tag.dangerous,
             setpoint_alarm: !tag.no_setpoint_alarm,
             measure_needs_operate: tag.measure_needs_operate,
             two_person: tag.two_person,
-            alarms: alarms.map(|(i, a)| AlarmSpec::try_from(a).map_err(|e| e.within(&format!("alarms.{i}")))).collect::<Result<_, _>>()?,
+            alarms: alarms
+                .map(|(i, a)| AlarmSpec::try_from(a).map_err(|e| e.within(&format!("alarms.{i}"))))
+                .collect::<Result<_, _>>()?,
             action: tag
                 .action
                 .map(|action| {
@@ -134,8 +168,14 @@ impl TryFrom<v1::Tag> for TagSpec {
                 .transpose()?,
             select: tag.select_ms.map(Duration::from_millis),
             ramp_per_s: tag.ramp_per_s,
-            record: tag.record.map_or_else(|| Some(Recording::default()), recording),
-            was: tag.was.into_iter().map(former_name).collect::<Result<_, _>>()?,
+            record: tag
+                .record
+                .map_or_else(|| Some(Recording::default()), recording),
+            was: tag
+                .was
+                .into_iter()
+                .map(former_name)
+                .collect::<Result<_, _>>()?,
             poll: tag.poll_ms.map(Duration::from_millis),
             on_request: tag.on_request,
             max_age: tag.max_age_ms.map(Duration::from_millis),
@@ -154,54 +194,117 @@ impl TryFrom<v1::Tag> for TagSpec {
 
 impl From<&TagDisplay> for v1::TagDisplay {
     fn from(display: &TagDisplay) -> Self {
-        let TagDisplay { title, digits, decimals, min, max, log, bool_labels } = display.clone();
+        let TagDisplay {
+            title,
+            digits,
+            decimals,
+            min,
+            max,
+            log,
+            bool_labels,
+        } = display.clone();
         let [false_label, true_label] = bool_labels.unwrap_or_default();
-        Self { title, digits, decimals, min, max, log, false_label, true_label }
+        Self {
+            title,
+            digits,
+            decimals,
+            min,
+            max,
+            log,
+            false_label,
+            true_label,
+        }
     }
 }
 
 impl From<v1::TagDisplay> for TagDisplay {
     fn from(wire: v1::TagDisplay) -> Self {
-        let v1::TagDisplay { title, digits, decimals, min, max, log, false_label, true_label } = wire;
-        let bool_labels = Some([false_label, true_label]).filter(|labels| labels.iter().any(|label| !label.is_empty()));
-        Self { title, digits, decimals, min, max, log, bool_labels }
+        let v1::TagDisplay {
+            title,
+            digits,
+            decimals,
+            min,
+            max,
+            log,
+            false_label,
+            true_label,
+        } = wire;
+        let bool_labels = Some([false_label, true_label])
+            .filter(|labels| labels.iter().any(|label| !label.is_empty()));
+        Self {
+            title,
+            digits,
+            decimals,
+            min,
+            max,
+            log,
+            bool_labels,
+        }
     }
 }
 
-/// Omits the default, so that the bytes are the same whether or not the writing version supports history.
+/// Omits the default, so that the bytes are the same whether or not the writing version supports
+/// history.
 fn recording_to_wire(record: Option<Recording>) -> Option<v1::Recording> {
     match record {
-        None => Some(v1::Recording { off: true, ..Default::default() }),
+        None => Some(v1::Recording {
+            off: true,
+            ..Default::default()
+        }),
         Some(record) if record == Recording::default() => None,
-        Some(Recording { every, deadband }) => Some(v1::Recording { off: false, every_ms: millis(every), deadband }),
+        Some(Recording { every, deadband }) => Some(v1::Recording {
+            off: false,
+            every_ms: millis(every),
+            deadband,
+        }),
     }
 }
 
 fn recording(wire: v1::Recording) -> Option<Recording> {
-    (!wire.off).then(|| Recording { every: Duration::from_millis(wire.every_ms), deadband: wire.deadband })
+    (!wire.off).then(|| Recording {
+        every: Duration::from_millis(wire.every_ms),
+        deadband: wire.deadband,
+    })
 }
 
 fn array_to_wire(array: &ArraySpec) -> v1::ArrayOptions {
     let ArraySpec { element, x, block } = array;
     v1::ArrayOptions {
-        element: element.map(ElementType::as_str).unwrap_or_default().to_owned(),
+        element: element
+            .map(ElementType::as_str)
+            .unwrap_or_default()
+            .to_owned(),
         x: text_or_empty(x.as_ref()),
-        block: block.map_or(v1::WordOrder::Unspecified, v1::WordOrder::from).into(),
+        block: block
+            .map_or(v1::WordOrder::Unspecified, v1::WordOrder::from)
+            .into(),
     }
 }
 
 fn array_from_wire(wire: &v1::ArrayOptions) -> Result<ArraySpec, ConvertError> {
     let element = ElementType::parse(&wire.element);
     if element.is_none() && !wire.element.is_empty() {
-        return Err(ConvertError::new("array.element", format!("{:?} is not an element type", wire.element)));
+        return Err(ConvertError::new(
+            "array.element",
+            format!("{:?} is not an element type", wire.element),
+        ));
     }
-    let block = v1::WordOrder::try_from(wire.block).map_err(|_| unknown_number("array.block", wire.block))?;
-    Ok(ArraySpec { element, x: name_opt("array.x", &wire.x)?, block: (block != v1::WordOrder::Unspecified).then(|| block.into()) })
+    let block = v1::WordOrder::try_from(wire.block)
+        .map_err(|_| unknown_number("array.block", wire.block))?;
+    Ok(ArraySpec {
+        element,
+        x: name_opt("array.x", &wire.x)?,
+        block: (block != v1::WordOrder::Unspecified).then(|| block.into()),
+    })
 }
 
 fn former_name(wire: v1::FormerName) -> Result<FormerName, ConvertError> {
-    let tag = TagPath::parse(&wire.tag).map_err(|reason| ConvertError::new("was", format!("{:?}: {reason}", wire.tag)))?;
-    Ok(FormerName { tag, factor: wire.factor })
+    let tag = TagPath::parse(&wire.tag)
+        .map_err(|reason| ConvertError::new("was", format!("{:?}: {reason}", wire.tag)))?;
+    Ok(FormerName {
+        tag,
+        factor: wire.factor,
+    })
 }
 
 map_enum! {
@@ -233,24 +336,47 @@ map_enum! {
 
 impl From<Limits> for v1::Limits {
     fn from(limits: Limits) -> Self {
-        Self { min: limits.min, max: limits.max }
+        Self {
+            min: limits.min,
+            max: limits.max,
+        }
     }
 }
 
 impl From<v1::Limits> for Limits {
     fn from(limits: v1::Limits) -> Self {
-        Self { min: limits.min, max: limits.max }
+        Self {
+            min: limits.min,
+            max: limits.max,
+        }
     }
 }
 
 fn done_from_wire(done: v1::TagDone) -> Result<Done, ConvertError> {
-    Ok(Done { tag: name("tag", &done.tag)?, equals: done.equals.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()? })
+    Ok(Done {
+        tag: name("tag", &done.tag)?,
+        equals: done
+            .equals
+            .into_iter()
+            .map(TryInto::try_into)
+            .collect::<Result<_, _>>()?,
+    })
 }
 
 impl From<&Verify> for v1::Verify {
     fn from(verify: &Verify) -> Self {
-        let Verify { readback, tolerance, relative, timeout } = verify;
-        Self { readback: readback.to_string(), tolerance: *tolerance, relative: *relative, timeout_ms: millis(*timeout) }
+        let Verify {
+            readback,
+            tolerance,
+            relative,
+            timeout,
+        } = verify;
+        Self {
+            readback: readback.to_string(),
+            tolerance: *tolerance,
+            relative: *relative,
+            timeout_ms: millis(*timeout),
+        }
     }
 }
 
@@ -258,6 +384,11 @@ impl TryFrom<v1::Verify> for Verify {
     type Error = ConvertError;
     fn try_from(verify: v1::Verify) -> Result<Self, ConvertError> {
         let readback = name("readback", &verify.readback)?;
-        Ok(Self { readback, tolerance: verify.tolerance, relative: verify.relative, timeout: Duration::from_millis(verify.timeout_ms) })
+        Ok(Self {
+            readback,
+            tolerance: verify.tolerance,
+            relative: verify.relative,
+            timeout: Duration::from_millis(verify.timeout_ms),
+        })
     }
 }

@@ -32,12 +32,16 @@ impl TryFrom<v1::Value> for Value {
     }
 }
 
-/// Converts an optional value. A message without a kind also counts as absent, because canonical JSON encodes it that way.
+/// Converts an optional value. A message without a kind also counts as absent, because canonical
+/// JSON encodes it that way.
 ///
 /// # Errors
 /// Returns [`ConvertError`] if the kind cannot be converted to a value.
 pub fn value_opt(value: Option<v1::Value>) -> Result<Option<Value>, ConvertError> {
-    value.filter(|v| v.kind.is_some()).map(Value::try_from).transpose()
+    value
+        .filter(|v| v.kind.is_some())
+        .map(Value::try_from)
+        .transpose()
 }
 
 map_enum! {
@@ -73,7 +77,12 @@ impl From<&Sample> for v1::Sample {
 impl TryFrom<v1::Sample> for Sample {
     type Error = ConvertError;
     fn try_from(sample: v1::Sample) -> Result<Self, ConvertError> {
-        let quality = v1::Quality::try_from(sample.quality).map_err(|_| unknown_number("quality", sample.quality))?;
-        Ok(Self { time: Timestamp(sample.time_unix_ns), value: value_opt(sample.value)?, quality: quality.try_into()? })
+        let quality = v1::Quality::try_from(sample.quality)
+            .map_err(|_| unknown_number("quality", sample.quality))?;
+        Ok(Self {
+            time: Timestamp(sample.time_unix_ns),
+            value: value_opt(sample.value)?,
+            quality: quality.try_into()?,
+        })
     }
 }

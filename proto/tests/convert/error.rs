@@ -17,7 +17,10 @@ fn error_codes_round_trip_and_include_their_remedy() {
 #[test]
 fn invalid_error_codes_are_rejected() {
     for text in ["", "LAB", "LAB0000", "LAB99999", "3005", "lab3005"] {
-        let wire = v1::Error { code: text.into(), ..Default::default() };
+        let wire = v1::Error {
+            code: text.into(),
+            ..Default::default()
+        };
         assert!(<(ErrorCode, String)>::try_from(wire).is_err(), "{text:?}");
     }
 }
@@ -25,7 +28,12 @@ fn invalid_error_codes_are_rejected() {
 #[test]
 fn site_problems_round_trip() {
     for severity in [Severity::Error, Severity::Warning] {
-        let problem = Problem { severity, path: vec!["devices".into(), "x".into()], message: "w".into(), remedy: "r".into() };
+        let problem = Problem {
+            severity,
+            path: vec!["devices".into(), "x".into()],
+            message: "w".into(),
+            remedy: "r".into(),
+        };
         assert_eq!(Problem::from(v1::SiteProblem::from(&problem)), problem);
     }
 }

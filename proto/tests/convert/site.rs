@@ -1,9 +1,10 @@
 //! Tests the conversion of a complete site configuration.
 
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmClass, AlarmKind, AlarmSpec, ConditionSpec, DeviceSpec, Fencing, FormerName, Guidance, HeaderSource,
-    InterlockSpec, InterlockStage, Levels, Limits, MailSpec, OnLeaseLoss, Priority, Recording, Register, RegisterSource, RouteSpec,
-    SegmentSpec, SinkSpec, SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
+    Access, ActionSpec, AlarmClass, AlarmKind, AlarmSpec, ConditionSpec, DeviceSpec, Fencing,
+    FormerName, Guidance, HeaderSource, InterlockSpec, InterlockStage, Levels, Limits, MailSpec,
+    OnLeaseLoss, Priority, Recording, Register, RegisterSource, RouteSpec, SegmentSpec, SinkSpec,
+    SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
 };
 use labkeeper_model::{Name, TagPath, Value};
 use labkeeper_proto::convert::ConvertError;
@@ -19,20 +20,35 @@ fn name_of(text: &str) -> Name {
 fn tag(register: &str, value_type: &str) -> TagSpec {
     TagSpec {
         description: "outlet".into(),
-        source: RegisterSource { word_order: WordOrder::Little, ..RegisterSource::at(Register::parse(register).expect("a register")) }
-            .into(),
+        source: RegisterSource {
+            word_order: WordOrder::Little,
+            ..RegisterSource::at(Register::parse(register).expect("a register"))
+        }
+        .into(),
         value_type: ValueType::parse(value_type).expect("a type"),
         access: Access::ReadWrite,
         unit: "degC".into(),
         scale: 0.1,
         offset: -40.0,
         deadband: 0.05,
-        limits: Some(Limits { min: 5.0, max: 40.0 }),
-        verify: Some(Verify { readback: name_of("outlet"), tolerance: 0.2, relative: 0.0, timeout: Duration::from_secs(30) }),
+        limits: Some(Limits {
+            min: 5.0,
+            max: 40.0,
+        }),
+        verify: Some(Verify {
+            readback: name_of("outlet"),
+            tolerance: 0.2,
+            relative: 0.0,
+            timeout: Duration::from_secs(30),
+        }),
         takeover: Takeover::Reassert,
         safe: None,
         dangerous: false,
-        alarms: kinds().into_iter().zip(Priority::ALL).map(|(kind, priority)| alarm(kind, priority.0)).collect(),
+        alarms: kinds()
+            .into_iter()
+            .zip(Priority::ALL)
+            .map(|(kind, priority)| alarm(kind, priority.0))
+            .collect(),
         ..TagSpec::default()
     }
 }
@@ -62,24 +78,62 @@ fn kinds() -> Vec<AlarmKind> {
     let no_limits = Levels::default();
     let time = Duration::from_secs(30);
     vec![
-        AlarmKind::Levels(Levels { hihi: Some(40.0), ..no_limits }),
-        AlarmKind::Levels(Levels { hi: Some(35.0), ..no_limits }),
-        AlarmKind::Levels(Levels { lo: Some(0.0), ..no_limits }),
-        AlarmKind::Levels(Levels { lolo: Some(-3.5), ..no_limits }),
-        AlarmKind::Levels(Levels { hi: Some(35.0), hihi: Some(40.0), lo: None, lolo: Some(1.0) }),
-        AlarmKind::Deviation { from: None, limit: 2.0 },
-        AlarmKind::Deviation { from: Some(TagPath::parse("cryo/chiller-1/inlet").expect("a tag")), limit: 2.0 },
-        AlarmKind::Rate { per_s: 0.5, over: time },
-        AlarmKind::Equals { value: Value::Bool(true) },
+        AlarmKind::Levels(Levels {
+            hihi: Some(40.0),
+            ..no_limits
+        }),
+        AlarmKind::Levels(Levels {
+            hi: Some(35.0),
+            ..no_limits
+        }),
+        AlarmKind::Levels(Levels {
+            lo: Some(0.0),
+            ..no_limits
+        }),
+        AlarmKind::Levels(Levels {
+            lolo: Some(-3.5),
+            ..no_limits
+        }),
+        AlarmKind::Levels(Levels {
+            hi: Some(35.0),
+            hihi: Some(40.0),
+            lo: None,
+            lolo: Some(1.0),
+        }),
+        AlarmKind::Deviation {
+            from: None,
+            limit: 2.0,
+        },
+        AlarmKind::Deviation {
+            from: Some(TagPath::parse("cryo/chiller-1/inlet").expect("a tag")),
+            limit: 2.0,
+        },
+        AlarmKind::Rate {
+            per_s: 0.5,
+            over: time,
+        },
+        AlarmKind::Equals {
+            value: Value::Bool(true),
+        },
         AlarmKind::Changed,
-        AlarmKind::Discrepancy { tolerance: 0.1, settle: time },
+        AlarmKind::Discrepancy {
+            tolerance: 0.1,
+            settle: time,
+        },
         AlarmKind::Stale { after: time },
-        AlarmKind::Expression { source: "cryo/chiller-1/inlet > 20 degC".into() },
+        AlarmKind::Expression {
+            source: "cryo/chiller-1/inlet > 20 degC".into(),
+        },
     ]
 }
 
 fn site() -> SiteSpec {
-    let plain = TagSpec { limits: None, verify: None, alarms: vec![], ..tag("coil:0", "bool") };
+    let plain = TagSpec {
+        limits: None,
+        verify: None,
+        alarms: vec![],
+        ..tag("coil:0", "bool")
+    };
     let device = DeviceSpec {
         segment: name_of("cryo"),
         description: "chiller".into(),
@@ -88,11 +142,22 @@ fn site() -> SiteSpec {
         poll: Duration::from_millis(250),
         timeout: Duration::from_millis(900),
         simulate: Some("chiller".into()),
-        tags: [(name_of("outlet"), tag("holding:10", "f32")), (name_of("on"), plain)].into(),
+        tags: [
+            (name_of("outlet"), tag("holding:10", "f32")),
+            (name_of("on"), plain),
+        ]
+        .into(),
         ..DeviceSpec::default()
     };
-    let bare = DeviceSpec { simulate: None, tags: BTreeMap::new().into(), ..device.clone() };
-    let cryo = SegmentSpec { description: "basement".into(), home: Some(name_of("node-a")) };
+    let bare = DeviceSpec {
+        simulate: None,
+        tags: BTreeMap::new().into(),
+        ..device.clone()
+    };
+    let cryo = SegmentSpec {
+        description: "basement".into(),
+        home: Some(name_of("node-a")),
+    };
     SiteSpec {
         name: "Low temperature lab".into(),
         failback: Some(SiteSpec::FAILBACK_DEFAULT),
@@ -101,12 +166,31 @@ fn site() -> SiteSpec {
         resume_within: Duration::from_secs(60),
         resume_unattended: true,
         browser_editing: false,
-        segments: BTreeMap::from([(name_of("cryo"), cryo), (name_of("hall"), SegmentSpec::default())]),
+        segments: BTreeMap::from([
+            (name_of("cryo"), cryo),
+            (name_of("hall"), SegmentSpec::default()),
+        ]),
         devices: BTreeMap::from([(name_of("chiller-1"), device), (name_of("chiller-2"), bare)]),
-        groups: BTreeMap::from([(name_of("cryostat"), vec![name_of("chiller-1"), name_of("chiller-2")])]),
-        conditions: BTreeMap::from([(name_of("cold"), ConditionSpec { description: "4 K".into(), expr: "a < 5".into() })]),
+        groups: BTreeMap::from([(
+            name_of("cryostat"),
+            vec![name_of("chiller-1"), name_of("chiller-2")],
+        )]),
+        conditions: BTreeMap::from([(
+            name_of("cold"),
+            ConditionSpec {
+                description: "4 K".into(),
+                expr: "a < 5".into(),
+            },
+        )]),
         interlocks: BTreeMap::from([(name_of("water"), interlock())]),
-        classes: BTreeMap::from([(name_of("pressure"), AlarmClass { latching: true, shelvable: false, ..AlarmClass::default() })]),
+        classes: BTreeMap::from([(
+            name_of("pressure"),
+            AlarmClass {
+                latching: true,
+                shelvable: false,
+                ..AlarmClass::default()
+            },
+        )]),
         routes: BTreeMap::from([(name_of("oncall"), route())]),
         mail: Some(Box::new(mail())),
         publish: BTreeMap::new(),
@@ -156,13 +240,19 @@ fn route() -> RouteSpec {
         resolved: true,
         together: true,
         template: Some(r#"{"text": "{text}"}"#.into()),
-        headers: [("Title".into(), HeaderSource::Text("Lab".into())), ("X-Key".into(), HeaderSource::Secret(name_of("pager")))].into(),
+        headers: [
+            ("Title".into(), HeaderSource::Text("Lab".into())),
+            ("X-Key".into(), HeaderSource::Secret(name_of("pager"))),
+        ]
+        .into(),
         success: Some("ok".into()),
     }
 }
 
 fn round_trip(site: &SiteSpec) -> Result<SiteSpec, ConvertError> {
-    v1::Site::decode(&v1::Site::from(site).encode_to_vec()[..]).expect("the encoded site decodes").try_into()
+    v1::Site::decode(&v1::Site::from(site).encode_to_vec()[..])
+        .expect("the encoded site decodes")
+        .try_into()
 }
 
 #[test]
@@ -179,10 +269,20 @@ fn all_tag_options_round_trip() {
     for order in [WordOrder::Big, WordOrder::Little] {
         assert_eq!(WordOrder::from(v1::WordOrder::from(order)), order);
     }
-    for takeover in [Takeover::Adopt, Takeover::Reassert, Takeover::Safe, Takeover::Hold] {
+    for takeover in [
+        Takeover::Adopt,
+        Takeover::Reassert,
+        Takeover::Safe,
+        Takeover::Hold,
+    ] {
         assert_eq!(Takeover::from(v1::Takeover::from(takeover)), takeover);
     }
-    for (register, value_type) in [("coil:0", "bool"), ("discrete:1", "bool"), ("input:65535", "i64"), ("holding:3", "string(12)")] {
+    for (register, value_type) in [
+        ("coil:0", "bool"),
+        ("discrete:1", "bool"),
+        ("input:65535", "i64"),
+        ("holding:3", "string(12)"),
+    ] {
         let tag = tag(register, value_type);
         assert_eq!(TagSpec::try_from(v1::Tag::from(&tag)), Ok(tag));
     }
@@ -196,12 +296,31 @@ fn all_tag_options_round_trip() {
 
 #[test]
 fn takeover_settings_round_trip() {
-    let gate = Fencing::Gate { address: "10.1.0.9:7502".into() };
-    let token = Fencing::DeviceToken { register: Register::parse("holding:100").expect("a register") };
-    for fencing in [Fencing::LeaseOnly, Fencing::SingleConnection, Fencing::DeviceLock, token, gate] {
-        for on_lease_loss in [OnLeaseLoss::Hold, OnLeaseLoss::Safe, OnLeaseLoss::StopPolling] {
+    let gate = Fencing::Gate {
+        address: "10.1.0.9:7502".into(),
+    };
+    let token = Fencing::DeviceToken {
+        register: Register::parse("holding:100").expect("a register"),
+    };
+    for fencing in [
+        Fencing::LeaseOnly,
+        Fencing::SingleConnection,
+        Fencing::DeviceLock,
+        token,
+        gate,
+    ] {
+        for on_lease_loss in [
+            OnLeaseLoss::Hold,
+            OnLeaseLoss::Safe,
+            OnLeaseLoss::StopPolling,
+        ] {
             let device = site().devices["chiller-1"].clone();
-            let device = DeviceSpec { fencing: fencing.clone(), on_lease_loss, watchdog: Some(Duration::from_secs(9)), ..device };
+            let device = DeviceSpec {
+                fencing: fencing.clone(),
+                on_lease_loss,
+                watchdog: Some(Duration::from_secs(9)),
+                ..device
+            };
             assert_eq!(DeviceSpec::try_from(v1::Device::from(&device)), Ok(device));
         }
     }
@@ -219,23 +338,45 @@ fn takeover_settings_round_trip() {
         }),
         select: Some(Duration::from_secs(9)),
         ramp_per_s: Some(0.25),
-        was: vec![FormerName { tag: TagPath::parse("a/b/c").expect("a tag"), factor: Some(0.5) }],
+        was: vec![FormerName {
+            tag: TagPath::parse("a/b/c").expect("a tag"),
+            factor: Some(0.5),
+        }],
         ..tag("holding:0", "f32")
     };
-    for record in [None, Some(Recording::default()), Some(Recording { every: Duration::from_secs(9), deadband: 0.5 })] {
-        let tag = TagSpec { record, ..tag.clone() };
+    for record in [
+        None,
+        Some(Recording::default()),
+        Some(Recording {
+            every: Duration::from_secs(9),
+            deadband: 0.5,
+        }),
+    ] {
+        let tag = TagSpec {
+            record,
+            ..tag.clone()
+        };
         assert_eq!(TagSpec::try_from(v1::Tag::from(&tag)), Ok(tag));
     }
     for block in [None, Some(labkeeper_model::site::WordOrder::Big)] {
         let array = labkeeper_model::site::ArraySpec::parse_type("array(u16)").expect("a type");
         let tag = TagSpec {
             on_request: true,
-            array: Some(labkeeper_model::site::ArraySpec { x: Some(name_of("x")), block, ..array }),
+            array: Some(labkeeper_model::site::ArraySpec {
+                x: Some(name_of("x")),
+                block,
+                ..array
+            }),
             ..tag.clone()
         };
         assert_eq!(TagSpec::try_from(v1::Tag::from(&tag)), Ok(tag));
     }
-    for failback in [None, Some(Duration::from_millis(1)), Some(SiteSpec::FAILBACK_DEFAULT), Some(Duration::from_secs(3600))] {
+    for failback in [
+        None,
+        Some(Duration::from_millis(1)),
+        Some(SiteSpec::FAILBACK_DEFAULT),
+        Some(Duration::from_secs(3600)),
+    ] {
         let site = SiteSpec { failback, ..site() };
         assert_eq!(round_trip(&site), Ok(site));
     }
@@ -246,61 +387,159 @@ fn takeover_settings_round_trip() {
 fn default_values_are_omitted() {
     let wire = v1::Site::from(&site());
     let device = &wire.devices["chiller-1"];
-    assert_eq!((wire.failback_ms, &device.fencing, device.watchdog_ms, device.on_lease_loss), (None, &None, None, 0));
-    assert_eq!((&device.tags["outlet"].safe, device.tags["outlet"].dangerous), (&None, false));
-    let word = |word: &str| Some(v1::Fencing { mechanism: Some(Mechanism::Word(word.into())) });
-    let spelled_out = v1::Device { fencing: word("lease_only"), on_lease_loss: v1::OnLeaseLoss::Hold.into(), ..device.clone() };
-    assert_eq!(DeviceSpec::try_from(spelled_out), DeviceSpec::try_from(device.clone()));
+    assert_eq!(
+        (
+            wire.failback_ms,
+            &device.fencing,
+            device.watchdog_ms,
+            device.on_lease_loss
+        ),
+        (None, &None, None, 0)
+    );
+    assert_eq!(
+        (&device.tags["outlet"].safe, device.tags["outlet"].dangerous),
+        (&None, false)
+    );
+    let word = |word: &str| {
+        Some(v1::Fencing {
+            mechanism: Some(Mechanism::Word(word.into())),
+        })
+    };
+    let spelled_out = v1::Device {
+        fencing: word("lease_only"),
+        on_lease_loss: v1::OnLeaseLoss::Hold.into(),
+        ..device.clone()
+    };
+    assert_eq!(
+        DeviceSpec::try_from(spelled_out),
+        DeviceSpec::try_from(device.clone())
+    );
 }
 
 #[test]
 fn unspecified_enums_get_the_site_file_defaults() {
-    let wire = v1::Tag { word_order: 0, access: 0, takeover: 0, ..v1::Tag::from(&tag("holding:0", "u16")) };
+    let wire = v1::Tag {
+        word_order: 0,
+        access: 0,
+        takeover: 0,
+        ..v1::Tag::from(&tag("holding:0", "u16"))
+    };
     let tag = TagSpec::try_from(wire).expect("a tag");
     assert_eq!(
-        (tag.source.register().expect("a register").word_order, tag.access, tag.takeover),
+        (
+            tag.source.register().expect("a register").word_order,
+            tag.access,
+            tag.takeover
+        ),
         (WordOrder::Big, Access::Read, Takeover::Adopt)
     );
 }
 
 #[test]
 fn short_duration_is_not_rounded_to_zero() {
-    let poll = |poll| v1::Device::from(&DeviceSpec { poll, ..site().devices["chiller-1"].clone() }).poll_ms;
-    assert_eq!([Duration::from_nanos(1), Duration::ZERO, Duration::MAX].map(poll), [1, 0, u64::MAX]);
+    let poll = |poll| {
+        v1::Device::from(&DeviceSpec {
+            poll,
+            ..site().devices["chiller-1"].clone()
+        })
+        .poll_ms
+    };
+    assert_eq!(
+        [Duration::from_nanos(1), Duration::ZERO, Duration::MAX].map(poll),
+        [1, 0, u64::MAX]
+    );
 }
 
 /// Corrupts the wire message and returns the field that the error names.
 fn error_field(corrupt: impl FnOnce(&mut v1::Site)) -> String {
     let mut wire = v1::Site::from(&site());
     corrupt(&mut wire);
-    SiteSpec::try_from(wire).expect_err("the message is invalid").field
+    SiteSpec::try_from(wire)
+        .expect_err("the message is invalid")
+        .field
 }
 
 fn tag_error_field(corrupt: impl FnOnce(&mut v1::Tag)) -> String {
-    error_field(|site| corrupt(site.devices.get_mut("chiller-1").and_then(|d| d.tags.get_mut("outlet")).expect("the tag")))
+    error_field(|site| {
+        corrupt(
+            site.devices
+                .get_mut("chiller-1")
+                .and_then(|d| d.tags.get_mut("outlet"))
+                .expect("the tag"),
+        )
+    })
 }
 
 #[test]
 fn errors_name_the_full_field_path() {
-    let device = |corrupt: fn(&mut v1::Device)| error_field(|site| corrupt(site.devices.get_mut("chiller-1").expect("the device")));
-    assert_eq!(device(|d| d.driver = "gpib".into()), "devices.chiller-1.driver");
+    let device = |corrupt: fn(&mut v1::Device)| {
+        error_field(|site| corrupt(site.devices.get_mut("chiller-1").expect("the device")))
+    };
+    assert_eq!(
+        device(|d| d.driver = "gpib".into()),
+        "devices.chiller-1.driver"
+    );
     assert_eq!(device(|d| d.unit_id = 256), "devices.chiller-1.unit_id");
-    assert_eq!(device(|d| d.segment = String::new()), "devices.chiller-1.segment");
-    assert_eq!(device(|d| d.on_lease_loss = 4), "devices.chiller-1.on_lease_loss");
-    let fence = |mechanism| v1::Fencing { mechanism: Some(mechanism) };
-    let corrupt =
-        |mechanism: Mechanism| error_field(|s| s.devices.get_mut("chiller-1").expect("the device").fencing = Some(fence(mechanism)));
-    assert_eq!(corrupt(Mechanism::Word("gate".into())), "devices.chiller-1.fencing.word");
-    assert_eq!(corrupt(Mechanism::Register("holding".into())), "devices.chiller-1.fencing.register");
-    assert_eq!(error_field(|s| s.segments.get_mut("cryo").expect("cryo").home = "a b".into()), "segments.cryo.home");
-    assert_eq!(error_field(|s| drop(s.segments.insert("a/b".into(), v1::Segment::default()))), "segments");
+    assert_eq!(
+        device(|d| d.segment = String::new()),
+        "devices.chiller-1.segment"
+    );
+    assert_eq!(
+        device(|d| d.on_lease_loss = 4),
+        "devices.chiller-1.on_lease_loss"
+    );
+    let fence = |mechanism| v1::Fencing {
+        mechanism: Some(mechanism),
+    };
+    let corrupt = |mechanism: Mechanism| {
+        error_field(|s| {
+            s.devices.get_mut("chiller-1").expect("the device").fencing = Some(fence(mechanism))
+        })
+    };
+    assert_eq!(
+        corrupt(Mechanism::Word("gate".into())),
+        "devices.chiller-1.fencing.word"
+    );
+    assert_eq!(
+        corrupt(Mechanism::Register("holding".into())),
+        "devices.chiller-1.fencing.register"
+    );
+    assert_eq!(
+        error_field(|s| s.segments.get_mut("cryo").expect("cryo").home = "a b".into()),
+        "segments.cryo.home"
+    );
+    assert_eq!(
+        error_field(|s| drop(s.segments.insert("a/b".into(), v1::Segment::default()))),
+        "segments"
+    );
     let tag = "devices.chiller-1.tags.outlet";
-    assert_eq!(tag_error_field(|t| t.register = "holding".into()), format!("{tag}.register"));
-    assert_eq!(tag_error_field(|t| t.r#type = "f16".into()), format!("{tag}.type"));
+    assert_eq!(
+        tag_error_field(|t| t.register = "holding".into()),
+        format!("{tag}.register")
+    );
+    assert_eq!(
+        tag_error_field(|t| t.r#type = "f16".into()),
+        format!("{tag}.type")
+    );
     assert_eq!(tag_error_field(|t| t.access = 9), format!("{tag}.access"));
-    assert_eq!(tag_error_field(|t| t.word_order = -1), format!("{tag}.word_order"));
-    assert_eq!(tag_error_field(|t| t.takeover = 5), format!("{tag}.takeover"));
-    assert_eq!(tag_error_field(|t| t.verify = Some(v1::Verify::default())), format!("{tag}.verify.readback"));
-    assert_eq!(tag_error_field(|t| t.alarms[1].r#type = "high".into()), format!("{tag}.alarms.1.type"));
-    assert_eq!(tag_error_field(|t| t.alarms[0].priority = String::new()), format!("{tag}.alarms.0.priority"));
+    assert_eq!(
+        tag_error_field(|t| t.word_order = -1),
+        format!("{tag}.word_order")
+    );
+    assert_eq!(
+        tag_error_field(|t| t.takeover = 5),
+        format!("{tag}.takeover")
+    );
+    assert_eq!(
+        tag_error_field(|t| t.verify = Some(v1::Verify::default())),
+        format!("{tag}.verify.readback")
+    );
+    assert_eq!(
+        tag_error_field(|t| t.alarms[1].r#type = "high".into()),
+        format!("{tag}.alarms.1.type")
+    );
+    assert_eq!(
+        tag_error_field(|t| t.alarms[0].priority = String::new()),
+        format!("{tag}.alarms.0.priority")
+    );
 }

@@ -24,7 +24,10 @@ const QUALITIES: [Quality; 14] = [
 
 fn round_trip(value: &Value) -> Value {
     let bytes = v1::Value::from(value).encode_to_vec();
-    v1::Value::decode(&bytes[..]).expect("the encoded value decodes").try_into().expect("the decoded value converts")
+    v1::Value::decode(&bytes[..])
+        .expect("the encoded value decodes")
+        .try_into()
+        .expect("the decoded value converts")
 }
 
 #[test]
@@ -46,7 +49,10 @@ fn all_value_types_round_trip_including_extremes() {
         assert_eq!(round_trip(&value), value);
     }
     let nan = Value::F64(f64::from_bits(0x7ff8_0000_0000_0001));
-    assert!(matches!(round_trip(&nan), Value::F64(v) if v.to_bits() == 0x7ff8_0000_0000_0001), "NaN keeps its bits");
+    assert!(
+        matches!(round_trip(&nan), Value::F64(v) if v.to_bits() == 0x7ff8_0000_0000_0001),
+        "NaN keeps its bits"
+    );
 }
 
 #[test]
@@ -58,22 +64,43 @@ fn qualities_round_trip_with_distinct_numbers() {
         assert_eq!(Quality::try_from(wire), Ok(quality));
     }
     assert_eq!(numbers, (1..=14).collect::<Vec<i32>>());
-    assert!(v1::Quality::try_from(15).is_err(), "a quality was added to the proto: add it here");
+    assert!(
+        v1::Quality::try_from(15).is_err(),
+        "a quality was added to the proto: add it here"
+    );
 }
 
 #[test]
 fn sample_round_trips_with_and_without_a_value() {
     for value in [None, Some(Value::F64(21.5))] {
-        let sample = Sample { time: Timestamp(-1), value, quality: Quality::Bad(BadReason::Timeout) };
+        let sample = Sample {
+            time: Timestamp(-1),
+            value,
+            quality: Quality::Bad(BadReason::Timeout),
+        };
         assert_eq!(Sample::try_from(v1::Sample::from(&sample)), Ok(sample));
     }
 }
 
 #[test]
 fn missing_or_unknown_fields_are_named_in_the_error() {
-    assert_eq!(Value::try_from(v1::Value { kind: None }), Err(ConvertError::new("value", "is missing")));
-    let unknown = v1::Sample { time_unix_ns: 0, value: None, quality: 99 };
-    assert_eq!(Sample::try_from(unknown).map_err(|e| e.field), Err("quality".into()));
-    let absent = v1::Sample { time_unix_ns: 0, value: None, quality: 0 };
+    assert_eq!(
+        Value::try_from(v1::Value { kind: None }),
+        Err(ConvertError::new("value", "is missing"))
+    );
+    let unknown = v1::Sample {
+        time_unix_ns: 0,
+        value: None,
+        quality: 99,
+    };
+    assert_eq!(
+        Sample::try_from(unknown).map_err(|e| e.field),
+        Err("quality".into())
+    );
+    let absent = v1::Sample {
+        time_unix_ns: 0,
+        value: None,
+        quality: 0,
+    };
     assert!(Sample::try_from(absent).is_err());
 }

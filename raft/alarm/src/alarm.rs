@@ -4,7 +4,8 @@ use crate::{Chatter, Overrides, Rules, State};
 use labkeeper_model::site::Priority;
 use labkeeper_model::{Message, Timestamp, Value};
 
-/// Maximum number of comments that are stored with an alarm. This is enough for one shift. Older comments remain in the journal.
+/// Maximum number of comments that are stored with an alarm. This is enough for one shift. Older
+/// comments remain in the journal.
 pub const COMMENTS_MAX: usize = 5;
 
 /// The complete state of one alarm.
@@ -30,7 +31,8 @@ pub struct Alarm {
     pub priority: Priority,
     /// The value from the latest report that had one.
     pub value: Option<Value>,
-    /// The text of an alarm that the state machine raises itself. It is empty for an alarm that a segment's owner reports.
+    /// The text of an alarm that the state machine raises itself. It is empty for an alarm that a
+    /// segment's owner reports.
     pub text: Message,
     /// The latest comments, oldest first.
     pub comments: Vec<Comment>,
@@ -40,7 +42,8 @@ pub struct Alarm {
     pub since: Timestamp,
     /// When the next timer is due; `None` if no timer is set.
     pub due: Option<Timestamp>,
-    /// The time of an owner's latest report, by that owner's clock. A report that is not later is a duplicate.
+    /// The time of an owner's latest report, by that owner's clock. A report that is not later is a
+    /// duplicate.
     pub last_report_at: Timestamp,
 }
 
@@ -93,7 +96,10 @@ pub enum Ack {
 
 impl Default for Ack {
     fn default() -> Self {
-        Self::Acked { at: Timestamp(0), by: String::new() }
+        Self::Acked {
+            at: Timestamp(0),
+            by: String::new(),
+        }
     }
 }
 
@@ -117,7 +123,8 @@ pub struct Comment {
     pub text: String,
 }
 
-/// The state that the owner last reported, as derived from the alarm. An owner reports only differences from this state.
+/// The state that the owner last reported, as derived from the alarm. An owner reports only
+/// differences from this state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReportedState {
     /// The severity, if the condition is present.
@@ -132,7 +139,10 @@ impl Alarm {
     /// Creates an alarm that has never been raised.
     #[must_use]
     pub fn new(priority: Priority) -> Self {
-        Self { priority, ..Self::default() }
+        Self {
+            priority,
+            ..Self::default()
+        }
     }
 
     /// Returns the state that is shown: the first variant of [`State`] that applies.
@@ -141,7 +151,8 @@ impl Alarm {
         State::of(self)
     }
 
-    /// Returns whether the alarm is announced to operators: it is not overridden, and its priority is not diagnostic (journal only).
+    /// Returns whether the alarm is announced to operators: it is not overridden, and its priority
+    /// is not diagnostic (journal only).
     #[must_use]
     pub fn is_shown(&self) -> bool {
         !self.overrides.any() && self.priority != Priority::Diagnostic
@@ -150,8 +161,12 @@ impl Alarm {
     /// Returns whether the alarm is completely normal, so that only its counters are left to store.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        let is_normal = self.state() == State::Normal && self.condition == Condition::Normal && self.quality == Quality::Good;
-        is_normal && self.chatter.episode.is_none() && self.overrides.out_of_service_request.is_none()
+        let is_normal = self.state() == State::Normal
+            && self.condition == Condition::Normal
+            && self.quality == Quality::Good;
+        is_normal
+            && self.chatter.episode.is_none()
+            && self.overrides.out_of_service_request.is_none()
     }
 
     /// Returns the state that the owner last reported.
@@ -159,10 +174,16 @@ impl Alarm {
     pub fn reported(&self) -> ReportedState {
         let active = match (&self.chatter.episode, self.condition) {
             (Some(episode), _) => episode.active.then_some(episode.severity),
-            (None, Condition::OnDelay { severity, .. } | Condition::Active { severity, .. }) => Some(severity),
+            (None, Condition::OnDelay { severity, .. } | Condition::Active { severity, .. }) => {
+                Some(severity)
+            }
             (None, Condition::Normal | Condition::OffDelay { .. }) => None,
         };
-        ReportedState { active, bad: self.quality != Quality::Good, suppressed: self.overrides.rule }
+        ReportedState {
+            active,
+            bad: self.quality != Quality::Good,
+            suppressed: self.overrides.rule,
+        }
     }
 
     /// Updates the priority and the next deadline from rules that may have changed.

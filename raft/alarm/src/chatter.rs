@@ -5,22 +5,24 @@
 //!   quiet ----------------------------> an episode -------------------------------> quiet
 //! ```
 //!
-//! During an episode the alarm is shown as active throughout and is not announced again. The journal counts the cycles instead of listing
-//! them. It gets one row a minute, averaged from the start of the episode and including the rows of the first cycles. So an hour of
-//! chattering takes 60 rows, however fast the alarm cycles.
+//! During an episode the alarm is shown as active throughout and is not announced again. The
+//! journal counts the cycles instead of listing them. It gets one row a minute, averaged from the
+//! start of the episode and including the rows of the first cycles. So an hour of chattering takes
+//! 60 rows, however fast the alarm cycles.
 //!
-//! In one cycle, the condition becomes active and ends again, each time after the configured delay. (The threshold of three cycles in a
-//! minute is Inductive Automation's definition.)
+//! In one cycle, the condition becomes active and ends again, each time after the configured delay.
+//! (The threshold of three cycles in a minute is Inductive Automation's definition.)
 
 use labkeeper_model::Timestamp;
 use std::time::Duration;
 
 /// The number of cycles within a [`CHATTER_PERIOD`] that start an episode.
 pub const CHATTER_CYCLES: usize = 3;
-/// The window in which cycles are counted. It is also the time that each journal row of an episode covers.
+/// The window in which cycles are counted. It is also the time that each journal row of an episode
+/// covers.
 pub const CHATTER_PERIOD: Duration = Duration::from_secs(60);
-/// An episode ends after this long without a cycle. It is two periods, because an owner reports a chattering alarm once a period, and one
-/// late report must not end the episode.
+/// An episode ends after this long without a cycle. It is two periods, because an owner reports a
+/// chattering alarm once a period, and one late report must not end the episode.
 pub const CHATTER_QUIET_TIME: Duration = Duration::from_secs(120);
 
 /// Tracks how often an alarm is raised and cleared.
@@ -54,10 +56,12 @@ pub struct Episode {
 }
 
 impl Chatter {
-    /// Records the end of a cycle, and returns whether there are now enough recent cycles to start an episode.
+    /// Records the end of a cycle, and returns whether there are now enough recent cycles to start
+    /// an episode.
     pub(crate) fn record_cycle(&mut self, now: Timestamp) -> bool {
         self.total = self.total.saturating_add(1);
-        self.recent.retain(|ended| now.saturating_since(*ended) < CHATTER_PERIOD);
+        self.recent
+            .retain(|ended| now.saturating_since(*ended) < CHATTER_PERIOD);
         self.recent.push(now);
         let excess = self.recent.len().saturating_sub(CHATTER_CYCLES);
         self.recent.drain(..excess);
@@ -66,15 +70,31 @@ impl Chatter {
 
     /// Returns whether a cycle ended within the last period.
     pub(crate) fn has_recent_cycle(&self, now: Timestamp) -> bool {
-        self.recent.last().is_some_and(|ended| now.saturating_since(*ended) < CHATTER_PERIOD)
+        self.recent
+            .last()
+            .is_some_and(|ended| now.saturating_since(*ended) < CHATTER_PERIOD)
     }
 
     /// Starts an episode with `cycles` uncounted cycles.
-    pub(crate) fn begin_episode(&mut self, now: Timestamp, cycles: u32, active: bool, severity: u8) {
-        // Each earlier cycle of the episode has used two rows, and the current occurrence one: 2 x 2 + 1 = 5 at the third cycle.
+    pub(crate) fn begin_episode(
+        &mut self,
+        now: Timestamp,
+        cycles: u32,
+        active: bool,
+        severity: u8,
+    ) {
+        // Each earlier cycle of the episode has used two rows, and the current occurrence one: 2 x
+        // 2 + 1 = 5 at the third cycle.
         let earlier = u32::try_from(self.recent.len().saturating_sub(1)).unwrap_or(u32::MAX);
         let began = self.recent.first().copied().unwrap_or(now);
-        self.episode = Some(Episode { began, last: now, cycles, rows: earlier.saturating_mul(2).saturating_add(1), active, severity });
+        self.episode = Some(Episode {
+            began,
+            last: now,
+            cycles,
+            rows: earlier.saturating_mul(2).saturating_add(1),
+            active,
+            severity,
+        });
         self.recent.clear();
     }
 }
@@ -83,7 +103,10 @@ impl Episode {
     /// Returns when the next journal row may be written; `None` if there are no cycles to count.
     #[must_use]
     pub fn row_due(&self) -> Option<Timestamp> {
-        (self.cycles > 0).then(|| self.began.saturating_add(CHATTER_PERIOD.saturating_mul(self.rows)))
+        (self.cycles > 0).then(|| {
+            self.began
+                .saturating_add(CHATTER_PERIOD.saturating_mul(self.rows))
+        })
     }
 
     /// Returns when the episode ends if no further cycle occurs.

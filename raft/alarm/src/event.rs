@@ -1,4 +1,5 @@
-//! The events that can change an alarm, their results, and the reasons for refusing an operator's action.
+//! The events that can change an alarm, their results, and the reasons for refusing an operator's
+//! action.
 
 use crate::State;
 use labkeeper_model::message::Argument;
@@ -19,7 +20,8 @@ pub struct Attribution {
 pub enum Event {
     /// The owner reports on the condition.
     Report {
-        /// When the condition was observed, by the owner's clock. A delay that had passed by then fires first.
+        /// When the condition was observed, by the owner's clock. A delay that had passed by then
+        /// fires first.
         at: Timestamp,
         report: AlarmReport,
     },
@@ -107,7 +109,10 @@ impl Transition {
     /// Returns the stable name.
     #[must_use]
     pub fn as_str(self) -> &'static str {
-        Self::ALL.iter().find(|row| row.0 == self).map_or("", |row| row.1)
+        Self::ALL
+            .iter()
+            .find(|row| row.0 == self)
+            .map_or("", |row| row.1)
     }
 
     /// Returns the transition with this name.

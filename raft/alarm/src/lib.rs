@@ -1,4 +1,5 @@
-//! The life cycle of one alarm according to ISA-18.2: how an owner's report, an operator's action or the passing of time changes it.
+//! The life cycle of one alarm according to ISA-18.2: how an owner's report, an operator's action
+//! or the passing of time changes it.
 //!
 //! ```text
 //!   Alarm (facts) + Rules (configured) + now + Event --> step --> the updated alarm, and rows for the journal
@@ -9,17 +10,21 @@
 //!   overrides   shelved, suppressed by design, out of service                why the alarm is not announced
 //! ```
 //!
-//! **Facts are stored, and the state is derived.** An alarm can be active, acknowledged and shelved at the same time. A single flat state
-//! would lose the acknowledgement when the shelving ends. [`Alarm::state`] derives the one state that is shown, with its letter from A to
-//! G. The three overrides are separate facts for the same reason: when one ends, the others still apply.
+//! **Facts are stored, and the state is derived.** An alarm can be active, acknowledged and shelved
+//! at the same time. A single flat state would lose the acknowledgement when the shelving ends.
+//! [`Alarm::state`] derives the one state that is shown, with its letter from A to G. The three
+//! overrides are separate facts for the same reason: when one ends, the others still apply.
 //!
-//! **An occurrence is a numbered event.** It begins when the condition has lasted for its on-delay, and its number is the same on every
-//! node. A report of the known state changes nothing, so a takeover raises no alarm twice.
+//! **An occurrence is a numbered event.** It begins when the condition has lasted for its on-delay,
+//! and its number is the same on every node. A report of the known state changes nothing, so a
+//! takeover raises no alarm twice.
 //!
-//! **Timers are deadlines.** [`Alarm::due`] is the time at which the caller must apply [`Event::Due`]. Whether that event is applied early,
-//! late or twice, it fires exactly the timers that are due by then.
+//! **Timers are deadlines.** [`Alarm::due`] is the time at which the caller must apply
+//! [`Event::Due`]. Whether that event is applied early, late or twice, it fires exactly the timers
+//! that are due by then.
 //!
-//! This crate does not deal with readings, limits, nodes, notifications or storage. The caller passes in the time.
+//! This crate does not deal with readings, limits, nodes, notifications or storage. The caller
+//! passes in the time.
 
 mod alarm;
 mod chatter;

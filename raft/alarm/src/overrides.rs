@@ -1,10 +1,11 @@
-//! The overrides that keep an alarm from being announced. Each is stored separately, and the strongest active one is shown.
+//! The overrides that keep an alarm from being announced. Each is stored separately, and the
+//! strongest active one is shown.
 
 use labkeeper_model::Timestamp;
 use std::time::Duration;
 
-/// The time within which a second operator must approve, if taking an alarm out of service needs two operators. It is long enough for the
-/// second operator to walk over.
+/// The time within which a second operator must approve, if taking an alarm out of service needs
+/// two operators. It is long enough for the second operator to walk over.
 pub const SECOND_PERSON_WITHIN: Duration = Duration::from_secs(15 * 60);
 
 /// The overrides of one alarm.
@@ -14,7 +15,8 @@ pub struct Overrides {
     pub out_of_service: Option<OutOfService>,
     /// The alarm's suppression rule is true.
     pub rule: bool,
-    /// The alarm's segment is being taken over. An unreachable device raises no alarm until this time.
+    /// The alarm's segment is being taken over. An unreachable device raises no alarm until this
+    /// time.
     pub takeover_until: Option<Timestamp>,
     /// An operator has shelved the alarm for a limited time.
     pub shelf: Option<Shelf>,

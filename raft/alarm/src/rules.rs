@@ -23,7 +23,8 @@ pub struct Rules {
     pub max_shelve: Duration,
     /// Whether two operators must agree to take the alarm out of service.
     pub two_person: bool,
-    /// Whether the condition lasts until it is acknowledged. This is for one-time events that an operator must see.
+    /// Whether the condition lasts until it is acknowledged. This is for one-time events that an
+    /// operator must see.
     pub clears_on_ack: bool,
 }
 
@@ -48,6 +49,12 @@ impl Rules {
     /// Returns the rules of an alarm without a configuration: no delays, and the default class.
     #[must_use]
     pub fn plain(priority: Priority) -> Self {
-        Self::of(&AlarmSpec { priority, ..AlarmSpec::default() }, &AlarmClass::default())
+        Self::of(
+            &AlarmSpec {
+                priority,
+                ..AlarmSpec::default()
+            },
+            &AlarmClass::default(),
+        )
     }
 }

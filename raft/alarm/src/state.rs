@@ -59,7 +59,10 @@ impl State {
 
     fn row(self) -> (Self, &'static str, &'static str) {
         // The last row is Normal, which is also the right fallback for a missing row.
-        Self::TABLE.into_iter().find(|row| row.0 == self).unwrap_or(Self::TABLE[8])
+        Self::TABLE
+            .into_iter()
+            .find(|row| row.0 == self)
+            .unwrap_or(Self::TABLE[8])
     }
 
     /// Returns the stable name.
@@ -77,7 +80,10 @@ impl State {
     /// Returns the state with this name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        Self::TABLE.iter().find(|row| row.1 == name).map(|row| row.0)
+        Self::TABLE
+            .iter()
+            .find(|row| row.1 == name)
+            .map(|row| row.0)
     }
 }
 

@@ -1,4 +1,5 @@
-//! A node's own archive. Applied entries wait in a queue, so that the state machine never waits for the disk.
+//! A node's own archive. Applied entries wait in a queue, so that the state machine never waits for
+//! the disk.
 
 use crate::block::{BLOCK_ENTRIES, Block};
 use crate::copies::dir_name;
@@ -12,17 +13,24 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-/// The most blocks that wait for the disk. They typically take 80 MB, and hold twice the entries of an operation on every tag of the
-/// largest site. Beyond that, the oldest block is dropped, and must come from the spare directory or another node.
+/// The most blocks that wait for the disk. They typically take 80 MB, and hold twice the entries of
+/// an operation on every tag of the largest site. Beyond that, the oldest block is dropped, and
+/// must come from the spare directory or another node.
 const QUEUE_BLOCKS_MAX: usize = 200;
-/// The size of the spare directory. It holds about two million entries, and takes a tenth of the space that the history leaves free.
+/// The size of the spare directory. It holds about two million entries, and takes a tenth of the
+/// space that the history leaves free.
 const SPARE_BYTES_MAX: u64 = 200_000_000;
-/// A file with the name of the archive's directory and its first entry. It is outside that directory, so that it shows the directory's loss.
+/// A file with the name of the archive's directory and its first entry. It is outside that
+/// directory, so that it shows the directory's loss.
 const FIRST_ENTRY_FILE: &str = "first-audit-entry";
 
 fn saved_first_entry(dir: &Path) -> Option<u64> {
     let text = std::fs::read_to_string(dir.with_file_name(FIRST_ENTRY_FILE)).ok()?;
-    text.strip_prefix(dir.file_name()?.to_str()?)?.trim().parse().ok().filter(|first| *first > 0)
+    text.strip_prefix(dir.file_name()?.to_str()?)?
+        .trim()
+        .parse()
+        .ok()
+        .filter(|first| *first > 0)
 }
 
 #[derive(Default)]
@@ -38,7 +46,8 @@ struct Queue {
 impl Queue {
     fn close_tail(&mut self) {
         if !self.tail.entries.is_empty() {
-            self.complete.push_back(Arc::new(std::mem::take(&mut self.tail)));
+            self.complete
+                .push_back(Arc::new(std::mem::take(&mut self.tail)));
         }
         if self.complete.len() > QUEUE_BLOCKS_MAX {
             self.complete.pop_front();
@@ -54,7 +63,8 @@ pub struct Archive {
     /// Never locked during I/O.
     queue: Mutex<Queue>,
     store: Mutex<Option<Arc<Store>>>,
-    /// Takes the queued blocks while `store` cannot be written. The node imports it like any other copy.
+    /// Takes the queued blocks while `store` cannot be written. The node imports it like any other
+    /// copy.
     spare: Mutex<Option<Arc<Store>>>,
 }
 
@@ -64,9 +74,12 @@ impl Archive {
         self.data_dir.get_or_init(|| data_dir);
     }
 
-    /// Queues the state's new entries. Must be called after each log entry and each installed snapshot. Does no I/O.
+    /// Queues the state's new entries. Must be called after each log entry and each installed
+    /// snapshot. Does no I/O.
     pub fn record(&self, machine: &Machine) {
-        let (Some(data_dir), Some(site_id)) = (self.data_dir.get(), machine.site_id()) else { return };
+        let (Some(data_dir), Some(site_id)) = (self.data_dir.get(), machine.site_id()) else {
+            return;
+        };
         self.dir.get_or_init(|| data_dir.join(dir_name(site_id)));
         let mut queue = self.queue.lock();
         let (mut hash_before, entries) = machine.audit_after(queue.last);
@@ -94,12 +107,20 @@ impl Archive {
         self.open_once(&self.store, "")
     }
 
-    fn open_once(&self, slot: &Mutex<Option<Arc<Store>>>, extension: &str) -> io::Result<Arc<Store>> {
+    fn open_once(
+        &self,
+        slot: &Mutex<Option<Arc<Store>>>,
+        extension: &str,
+    ) -> io::Result<Arc<Store>> {
         let mut slot = slot.lock();
         if let Some(store) = &*slot {
             return Ok(Arc::clone(store));
         }
-        let dir = self.dir.get().ok_or_else(|| io::Error::other("this node belongs to no site"))?.with_extension(extension);
+        let dir = self
+            .dir
+            .get()
+            .ok_or_else(|| io::Error::other("this node belongs to no site"))?
+            .with_extension(extension);
         let store = Arc::new(Store::at(&dir)?);
         if let Some(first) = saved_first_entry(&dir) {
             store.change_index(|index| index.note_number(first));
@@ -108,26 +129,36 @@ impl Archive {
         Ok(store)
     }
 
-    /// Records where the archive begins. The oldest files then count as a gap if they disappear while the node is stopped.
+    /// Records where the archive begins. The oldest files then count as a gap if they disappear
+    /// while the node is stopped.
     ///
     /// # Errors
     /// Returns I/O errors.
     pub fn save_first_entry(&self) -> io::Result<()> {
-        let (Some(first), Some(dir)) = (self.store()?.index().expected_from(), self.dir.get()) else { return Ok(()) };
+        let (Some(first), Some(dir)) = (self.store()?.index().expected_from(), self.dir.get())
+        else {
+            return Ok(());
+        };
         if saved_first_entry(dir) == Some(first) {
             return Ok(());
         }
-        let text = format!("{} {first}\n", dir.file_name().unwrap_or_default().to_string_lossy());
+        let text = format!(
+            "{} {first}\n",
+            dir.file_name().unwrap_or_default().to_string_lossy()
+        );
         labkeeper_disk::files::write(&dir.with_file_name(FIRST_ENTRY_FILE), &[text.as_bytes()])
     }
 
     /// Writes the queued blocks.
     ///
     /// # Errors
-    /// Returns the first error. That block and the later ones stay in the queue, and are also written to the spare directory.
+    /// Returns the first error. That block and the later ones stay in the queue, and are also
+    /// written to the spare directory.
     pub fn flush(&self) -> io::Result<()> {
-        // If the spare directory fails too, so does a snapshot on the same disk. The log then keeps the entries.
-        self.write_queued().inspect_err(|_| drop(self.write_spare()))
+        // If the spare directory fails too, so does a snapshot on the same disk. The log then keeps
+        // the entries.
+        self.write_queued()
+            .inspect_err(|_| drop(self.write_spare()))
     }
 
     fn write_spare(&self) -> io::Result<()> {
@@ -141,13 +172,16 @@ impl Archive {
         let blocks = self.queue.lock().complete.clone();
         for block in blocks {
             self.store()?.add_committed(&block)?;
-            self.queue.lock().complete.retain(|queued| !Arc::ptr_eq(queued, &block));
+            self.queue
+                .lock()
+                .complete
+                .retain(|queued| !Arc::ptr_eq(queued, &block));
         }
         Ok(())
     }
 
-    /// Returns the audit log that ends with the entries of a state. May wait for the disk. If the directory cannot be opened, the view
-    /// has only the entries in memory.
+    /// Returns the audit log that ends with the entries of a state. May wait for the disk. If the
+    /// directory cannot be opened, the view has only the entries in memory.
     #[must_use]
     pub fn view(&self, state: Block) -> View {
         if state.first() == 1 {

@@ -5,7 +5,8 @@ use labkeeper_machine::{AUDIT_MAX, AuditEntry, Machine};
 use std::io;
 use std::sync::Arc;
 
-/// Files end at the multiples of this number, on every node. A file is then one page of a query, and costs a sweep one write.
+/// Files end at the multiples of this number, on every node. A file is then one page of a query,
+/// and costs a sweep one write.
 pub const BLOCK_ENTRIES: u64 = 1_000;
 // An entry must reach a file long before it leaves the replicated state.
 const _: () = assert!(BLOCK_ENTRIES * 10 <= AUDIT_MAX as u64);
@@ -21,7 +22,10 @@ impl Block {
     /// Returns the entries of the replicated state.
     #[must_use]
     pub fn of_state(machine: &Machine) -> Self {
-        Self { hash_before: machine.audit_anchor(), entries: machine.audit().cloned().collect() }
+        Self {
+            hash_before: machine.audit_anchor(),
+            entries: machine.audit().cloned().collect(),
+        }
     }
 
     /// Returns the number of the first entry, or 1 if there is none.
@@ -39,21 +43,32 @@ impl Block {
     /// Returns the hash of an entry, if the block has that entry.
     #[must_use]
     pub fn hash_at(&self, number: u64) -> Option<Hash> {
-        let entry = self.entries.get(usize::try_from(number.checked_sub(self.first())?).ok()?)?;
+        let entry = self
+            .entries
+            .get(usize::try_from(number.checked_sub(self.first())?).ok()?)?;
         Some(entry.hash.unwrap_or(GENESIS))
     }
 
     /// Returns the hash that precedes one of the block's entries.
     #[must_use]
     pub fn hash_preceding(&self, number: u64) -> Hash {
-        self.hash_at(number.saturating_sub(1)).unwrap_or(self.hash_before)
+        self.hash_at(number.saturating_sub(1))
+            .unwrap_or(self.hash_before)
     }
 
     /// Returns the entries from `first` to `last`.
     #[must_use]
     pub fn slice(&self, first: u64, last: u64) -> Self {
-        let entries = self.entries.iter().filter(|entry| (first..=last).contains(&entry.number)).cloned().collect();
-        Self { hash_before: self.hash_preceding(first), entries }
+        let entries = self
+            .entries
+            .iter()
+            .filter(|entry| (first..=last).contains(&entry.number))
+            .cloned()
+            .collect();
+        Self {
+            hash_before: self.hash_preceding(first),
+            entries,
+        }
     }
 
     /// Leaves out the newest entries, whose file is not complete.
@@ -67,6 +82,8 @@ impl Block {
     /// # Errors
     /// Returns `InvalidData` with the first entry that is wrong.
     pub fn verify(&self) -> io::Result<()> {
-        chain::verify(self.hash_before, self.entries.iter().map(|entry| &**entry)).map(drop).map_err(crate::file::invalid)
+        chain::verify(self.hash_before, self.entries.iter().map(|entry| &**entry))
+            .map(drop)
+            .map_err(crate::file::invalid)
     }
 }

@@ -20,11 +20,14 @@ use std::sync::Arc;
 pub type Header = v1::AuditFileHeader;
 
 const MAGIC: &[u8; 8] = b"labaudt1";
-/// The largest file, with or without compression. It is twice the size of 1,000 of the longest entries.
+/// The largest file, with or without compression. It is twice the size of 1,000 of the longest
+/// entries.
 pub const BYTES_MAX: u64 = 8 << 20;
-/// The part of a file that contains its header. A header that names every action twice takes about 1 KB.
+/// The part of a file that contains its header. A header that names every action twice takes about
+/// 1 KB.
 pub(crate) const HEADER_BYTES_MAX: u64 = 4_096;
-/// The size of the filter of targets. With ten targets in a file, it lets 1 % of the other targets pass.
+/// The size of the filter of targets. With ten targets in a file, it lets 1 % of the other targets
+/// pass.
 const FILTER_BYTES: usize = 128;
 /// The field number of `entries` in `AuditFileBody`.
 const ENTRIES_FIELD: u32 = 1;
@@ -39,7 +42,8 @@ pub fn name(header: &Header) -> String {
     format!("{:012}-{:012}.lka", header.first, header.last)
 }
 
-/// Returns a Bloom filter with one bit for each target. Two sets can share a target only if their filters share a bit.
+/// Returns a Bloom filter with one bit for each target. Two sets can share a target only if their
+/// filters share a bit.
 pub fn target_filter<'a>(targets: impl Iterator<Item = &'a String>) -> Vec<u8> {
     let mut filter = vec![0_u8; FILTER_BYTES];
     for target in targets {
@@ -52,8 +56,16 @@ pub fn target_filter<'a>(targets: impl Iterator<Item = &'a String>) -> Vec<u8> {
 pub(crate) fn header_of(block: &Block) -> Header {
     let times = || block.entries.iter().map(|entry| entry.time.as_millis());
     let actions = |needs_reason: bool| -> Vec<String> {
-        let entries = block.entries.iter().filter(|entry| !needs_reason || !entry.reason.is_empty());
-        entries.map(|entry| &entry.action).collect::<BTreeSet<_>>().into_iter().cloned().collect()
+        let entries = block
+            .entries
+            .iter()
+            .filter(|entry| !needs_reason || !entry.reason.is_empty());
+        entries
+            .map(|entry| &entry.action)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .cloned()
+            .collect()
     };
     Header {
         first: block.first(),
@@ -74,7 +86,8 @@ pub(crate) fn encode(block: &Block) -> io::Result<Vec<u8>> {
     bytes.extend(u32::try_from(header.len()).map_err(invalid)?.to_le_bytes());
     bytes.extend(crc32fast::hash(&header).to_le_bytes());
     bytes.extend(header);
-    // Each record is freed before the next one is built, which is much cheaper for the allocator than a whole `AuditFileBody`.
+    // Each record is freed before the next one is built, which is much cheaper for the allocator
+    // than a whole `AuditFileBody`.
     let mut body = Vec::<u8>::new();
     for entry in &block.entries {
         prost::encoding::message::encode(ENTRIES_FIELD, &record::to_wire(entry), &mut body);
@@ -90,8 +103,11 @@ pub(crate) fn decode_header(bytes: &[u8]) -> Option<(Header, &[u8])> {
     let (crc, rest) = rest.split_first_chunk::<4>()?;
     let (encoded, body) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
     let header = Header::decode(encoded).ok()?;
-    let has_valid_numbers = header.first > 0 && header.last < u64::MAX / 2 && header.last.checked_sub(header.first)? < BLOCK_ENTRIES;
-    (has_valid_numbers && crc32fast::hash(encoded) == u32::from_le_bytes(*crc)).then_some((header, body))
+    let has_valid_numbers = header.first > 0
+        && header.last < u64::MAX / 2
+        && header.last.checked_sub(header.first)? < BLOCK_ENTRIES;
+    (has_valid_numbers && crc32fast::hash(encoded) == u32::from_le_bytes(*crc))
+        .then_some((header, body))
 }
 
 /// Decodes a file and checks its checksums. [`Block::verify`] checks the hash chain.
@@ -99,12 +115,30 @@ pub(crate) fn decode_header(bytes: &[u8]) -> Option<(Header, &[u8])> {
 /// # Errors
 /// Returns `InvalidData` if the file is damaged.
 pub fn decode(bytes: &[u8]) -> io::Result<Block> {
-    let (header, compressed) = decode_header(bytes).ok_or_else(|| invalid("its header is damaged"))?;
+    let (header, compressed) =
+        decode_header(bytes).ok_or_else(|| invalid("its header is damaged"))?;
     let mut body = Vec::new();
-    GzDecoder::new(compressed).take(BYTES_MAX).read_to_end(&mut body).map_err(invalid)?;
-    let records = v1::AuditFileBody::decode(body.as_slice()).map_err(invalid)?.entries;
-    let entries: Result<Vec<_>, _> = records.into_iter().map(|entry| record::from_wire(entry).map(Arc::new)).collect();
-    let hash_before = record::hash("hash_before", &header.hash_before).map_err(invalid)?.unwrap_or(GENESIS);
-    let block = Block { hash_before, entries: entries.map_err(invalid)? };
-    if header_of(&block) == header { Ok(block) } else { Err(invalid("its header does not describe its entries")) }
+    GzDecoder::new(compressed)
+        .take(BYTES_MAX)
+        .read_to_end(&mut body)
+        .map_err(invalid)?;
+    let records = v1::AuditFileBody::decode(body.as_slice())
+        .map_err(invalid)?
+        .entries;
+    let entries: Result<Vec<_>, _> = records
+        .into_iter()
+        .map(|entry| record::from_wire(entry).map(Arc::new))
+        .collect();
+    let hash_before = record::hash("hash_before", &header.hash_before)
+        .map_err(invalid)?
+        .unwrap_or(GENESIS);
+    let block = Block {
+        hash_before,
+        entries: entries.map_err(invalid)?,
+    };
+    if header_of(&block) == header {
+        Ok(block)
+    } else {
+        Err(invalid("its header does not describe its entries"))
+    }
 }

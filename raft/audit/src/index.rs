@@ -1,11 +1,13 @@
-//! The list of an archive's files. It finds the missing entries, and the files to delete. It does no I/O.
+//! The list of an archive's files. It finds the missing entries, and the files to delete. It does
+//! no I/O.
 
 use crate::file::Header;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// The start of 2020. An earlier time comes from a clock that was not set, and says nothing about an entry's age.
+/// The start of 2020. An earlier time comes from a clock that was not set, and says nothing about
+/// an entry's age.
 const PLAUSIBLE_FROM_MS: i64 = 1_577_836_800_000;
 
 /// A range of entry numbers.
@@ -44,25 +46,41 @@ impl Index {
         self.start
     }
 
-    /// Returns the number from which the archive should be complete. Earlier entries were deleted on purpose, or were never archived.
+    /// Returns the number from which the archive should be complete. Earlier entries were deleted
+    /// on purpose, or were never archived.
     #[must_use]
     pub fn expected_from(&self) -> Option<u64> {
-        if self.start > 0 { Some(self.start) } else { self.oldest }
+        if self.start > 0 {
+            Some(self.start)
+        } else {
+            self.oldest
+        }
     }
 
     /// Returns the newest file that has an entry from `first` to `last`.
     #[must_use]
     pub fn newest_in(&self, first: u64, last: u64) -> Option<Arc<Header>> {
-        self.files.range(..=last).next_back().map(|(_, (header, _))| Arc::clone(header)).filter(|header| header.last >= first)
+        self.files
+            .range(..=last)
+            .next_back()
+            .map(|(_, (header, _))| Arc::clone(header))
+            .filter(|header| header.last >= first)
     }
 
-    /// Returns the entries from `first` to `last` that are in no file and were not deleted on purpose, oldest first.
+    /// Returns the entries from `first` to `last` that are in no file and were not deleted on
+    /// purpose, oldest first.
     #[must_use]
     pub fn missing(&self, first: u64, last: u64) -> Vec<Numbers> {
         let mut next = first.max(self.start);
-        let from = self.newest_in(next, next).map_or(next, |header| header.first);
+        let from = self
+            .newest_in(next, next)
+            .map_or(next, |header| header.first);
         let mut missing = Vec::new();
-        for (_, (header, _)) in self.files.range(from..).take_while(|(number, _)| **number <= last) {
+        for (_, (header, _)) in self
+            .files
+            .range(from..)
+            .take_while(|(number, _)| **number <= last)
+        {
             missing.push(next..=header.first - 1);
             next = header.last + 1;
         }
@@ -71,11 +89,18 @@ impl Index {
         missing
     }
 
-    /// Returns the number before which all files are older than `cutoff_ms`. Times can go back, so the first younger file ends the search.
+    /// Returns the number before which all files are older than `cutoff_ms`. Times can go back, so
+    /// the first younger file ends the search.
     #[must_use]
     pub fn start_for_age(&self, cutoff_ms: i64) -> u64 {
-        let expired = self.headers().take_while(|header| header.latest_unix_ms < cutoff_ms);
-        expired.filter(|header| header.latest_unix_ms >= PLAUSIBLE_FROM_MS).map(|header| header.last + 1).max().unwrap_or(0)
+        let expired = self
+            .headers()
+            .take_while(|header| header.latest_unix_ms < cutoff_ms);
+        expired
+            .filter(|header| header.latest_unix_ms >= PLAUSIBLE_FROM_MS)
+            .map(|header| header.last + 1)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns the number from which the files fit into `bytes_max`, or 0 if all fit.

@@ -1,4 +1,5 @@
-//! The archive of the audit log. The replicated state holds the newest entries, and each node keeps all entries in immutable files.
+//! The archive of the audit log. The replicated state holds the newest entries, and each node keeps
+//! all entries in immutable files.
 //!
 //! ```text
 //!   applied entries ──► Archive: a queue of blocks ──► Store: files ◄── other nodes, backups, the site before a restore

@@ -34,8 +34,15 @@ pub fn to_wire(entry: &AuditEntry) -> v1::AuditRecord {
 /// # Errors
 /// Fails if the length is wrong.
 pub fn hash(field: &'static str, bytes: &[u8]) -> Result<Option<Hash>, ConvertError> {
-    let wrong_length = |_| ConvertError::new(field, format!("a SHA-256 hash has 32 bytes, not {}", bytes.len()));
-    (!bytes.is_empty()).then(|| bytes.try_into().map_err(wrong_length)).transpose()
+    let wrong_length = |_| {
+        ConvertError::new(
+            field,
+            format!("a SHA-256 hash has 32 bytes, not {}", bytes.len()),
+        )
+    };
+    (!bytes.is_empty())
+        .then(|| bytes.try_into().map_err(wrong_length))
+        .transpose()
 }
 
 /// Converts a stored entry.
@@ -52,8 +59,12 @@ pub fn from_wire(record: v1::AuditRecord) -> Result<AuditEntry, ConvertError> {
         target: record.target,
         detail: Message::from_stored(record.detail, record.detail_has_id),
         reason: record.reason,
-        command_id: (!record.command_id.is_empty()).then(|| command_id("audit.command_id", &record.command_id)).transpose()?,
-        refused: (record.error_code != 0).then(|| error_code("audit.error_code", record.error_code)).transpose()?,
+        command_id: (!record.command_id.is_empty())
+            .then(|| command_id("audit.command_id", &record.command_id))
+            .transpose()?,
+        refused: (record.error_code != 0)
+            .then(|| error_code("audit.error_code", record.error_code))
+            .transpose()?,
         before: record.before,
         after: record.after,
         auth_method: record.proof,
@@ -64,5 +75,10 @@ pub fn from_wire(record: v1::AuditRecord) -> Result<AuditEntry, ConvertError> {
 
 fn error_code(field: &str, number: u32) -> Result<ErrorCode, ConvertError> {
     let code = u16::try_from(number).ok().and_then(ErrorCode::from_number);
-    code.ok_or_else(|| ConvertError::new(field, format!("{number} is not an error code that this version knows")))
+    code.ok_or_else(|| {
+        ConvertError::new(
+            field,
+            format!("{number} is not an error code that this version knows"),
+        )
+    })
 }

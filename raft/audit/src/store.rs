@@ -33,11 +33,20 @@ pub struct Store {
 
 /// Checks whether an error concerns one file, and would occur again.
 fn is_damage(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::NotFound) || error.raw_os_error() == Some(EIO)
+    matches!(
+        error.kind(),
+        io::ErrorKind::InvalidData | io::ErrorKind::NotFound
+    ) || error.raw_os_error() == Some(EIO)
 }
 
 fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    result.or_else(|error| {
+        if error.kind() == io::ErrorKind::NotFound {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
 }
 
 /// Returns at most `bytes_max` bytes from the start of a file, and the file's size.
@@ -59,29 +68,44 @@ impl Store {
     /// # Errors
     /// Returns I/O errors.
     pub fn at(path: &Path) -> io::Result<Self> {
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(path)?;
         Self::open(Directory::open(path.to_owned())?)
     }
 
-    /// Reads the headers of all files, and changes nothing. The entries of a file with a damaged header count as missing.
+    /// Reads the headers of all files, and changes nothing. The entries of a file with a damaged
+    /// header count as missing.
     pub(crate) fn open(folder: impl Folder) -> io::Result<Self> {
         let mut index = Index::default();
         let mut names = folder.names()?;
         names.sort();
         for name in names {
             index.start = index.start.max(parse_start(&name).unwrap_or(0));
-            let Some(first) = name.split_once('-').and_then(|(first, _)| first.parse::<u64>().ok()) else { continue };
+            let Some(first) = name
+                .split_once('-')
+                .and_then(|(first, _)| first.parse::<u64>().ok())
+            else {
+                continue;
+            };
             index.note_number(first);
             let (bytes, size) = match read_start(&folder, &name, file::HEADER_BYTES_MAX) {
                 Err(error) if is_damage(&error) => continue,
                 result => result?,
             };
-            let Some((header, _)) = file::decode_header(&bytes) else { continue };
+            let Some((header, _)) = file::decode_header(&bytes) else {
+                continue;
+            };
             if file::name(&header) == name && index.newest_in(first, header.last).is_none() {
                 index.files.insert(first, (Arc::new(header), size));
             }
         }
-        Ok(Self { folder: Box::new(folder), index: Mutex::new(Arc::new(index)), writing: Mutex::default() })
+        Ok(Self {
+            folder: Box::new(folder),
+            index: Mutex::new(Arc::new(index)),
+            writing: Mutex::default(),
+        })
     }
 
     /// Returns the current list of files.
@@ -119,8 +143,19 @@ impl Store {
     }
 
     fn check_link(&self, header: &Header) -> io::Result<()> {
-        let is_broken = self.index().files.get(&(header.last + 1)).is_some_and(|(next, _)| next.hash_before != header.last_hash);
-        if is_broken { Err(invalid(format!("entry {} belongs to another hash chain", header.last))) } else { Ok(()) }
+        let is_broken = self
+            .index()
+            .files
+            .get(&(header.last + 1))
+            .is_some_and(|(next, _)| next.hash_before != header.last_hash);
+        if is_broken {
+            Err(invalid(format!(
+                "entry {} belongs to another hash chain",
+                header.last
+            )))
+        } else {
+            Ok(())
+        }
     }
 
     /// Reads a file. A damaged file is set aside, and gives `None`.
@@ -133,12 +168,20 @@ impl Store {
     /// # Errors
     /// Returns other I/O errors.
     pub fn check(&self, header: &Header) -> io::Result<bool> {
-        Ok(self.set_aside_if_damaged(header, self.read_verified(header))?.is_some())
+        Ok(self
+            .set_aside_if_damaged(header, self.read_verified(header))?
+            .is_some())
     }
 
-    fn set_aside_if_damaged(&self, header: &Header, read: io::Result<Block>) -> io::Result<Option<Block>> {
+    fn set_aside_if_damaged(
+        &self,
+        header: &Header,
+        read: io::Result<Block>,
+    ) -> io::Result<Option<Block>> {
         match read {
-            Err(error) if is_damage(&error) => self.set_aside(header, &error.to_string()).map(|()| None),
+            Err(error) if is_damage(&error) => {
+                self.set_aside(header, &error.to_string()).map(|()| None)
+            }
             other => other.map(Some),
         }
     }
@@ -146,7 +189,11 @@ impl Store {
     fn set_aside(&self, header: &Header, cause: &str) -> io::Result<()> {
         let _writing = self.writing.lock();
         // The file may have been deleted or repaired since the caller got its header.
-        let is_current = self.index().files.get(&header.first).is_some_and(|(current, _)| std::ptr::eq(Arc::as_ptr(current), header));
+        let is_current = self
+            .index()
+            .files
+            .get(&header.first)
+            .is_some_and(|(current, _)| std::ptr::eq(Arc::as_ptr(current), header));
         if is_current {
             let name = file::name(header);
             tracing::warn!(code = %ErrorCode::AuditBroken, "the audit file {name} is set aside: {cause}");
@@ -156,14 +203,27 @@ impl Store {
         Ok(())
     }
 
-    /// Stores entries of the replicated state. Files that contradict them come from a replica that had diverged, and are set aside.
+    /// Stores entries of the replicated state. Files that contradict them come from a replica that
+    /// had diverged, and are set aside.
     ///
     /// # Errors
     /// As [`Store::add`].
     pub fn add_committed(&self, block: &Block) -> io::Result<()> {
-        let differs = |number: u64, hash: &[u8]| block.hash_at(number).is_some_and(|own| own.as_slice() != hash);
-        let contradicts = |header: &Header| differs(header.last, &header.last_hash) || differs(header.first - 1, &header.hash_before);
-        let wrong: Vec<Arc<Header>> = self.index().headers().skip_while(|header| !contradicts(header)).cloned().collect();
+        let differs = |number: u64, hash: &[u8]| {
+            block
+                .hash_at(number)
+                .is_some_and(|own| own.as_slice() != hash)
+        };
+        let contradicts = |header: &Header| {
+            differs(header.last, &header.last_hash)
+                || differs(header.first - 1, &header.hash_before)
+        };
+        let wrong: Vec<Arc<Header>> = self
+            .index()
+            .headers()
+            .skip_while(|header| !contradicts(header))
+            .cloned()
+            .collect();
         for header in wrong.iter().rev() {
             self.set_aside(header, "it contradicts the replicated state")?;
         }
@@ -173,7 +233,8 @@ impl Store {
     /// Stores the entries that are missing. They are durable when this returns.
     ///
     /// # Errors
-    /// Returns I/O errors, or `InvalidData` if the entries do not belong to the archive's hash chain.
+    /// Returns I/O errors, or `InvalidData` if the entries do not belong to the archive's hash
+    /// chain.
     pub fn add(&self, block: &Block) -> io::Result<()> {
         let _writing = self.writing.lock();
         let missing = self.index().missing(block.first().max(1), block.last());
@@ -199,18 +260,23 @@ impl Store {
         temporary.write(&bytes, 0)?;
         temporary.sync()?;
         if read_start(&*self.folder, TEMPORARY, file::BYTES_MAX)?.0 != bytes {
-            return Err(io::Error::other("a file reads back differently from what was written"));
+            return Err(io::Error::other(
+                "a file reads back differently from what was written",
+            ));
         }
         self.folder.rename(TEMPORARY, &file::name(&header))?;
         self.folder.sync_names()?;
         self.change_index(|index| {
             index.note_number(header.first);
-            index.files.insert(header.first, (Arc::new(header), bytes.len() as u64));
+            index
+                .files
+                .insert(header.first, (Arc::new(header), bytes.len() as u64));
         });
         Ok(())
     }
 
-    /// Deletes the files before an entry. The new start is recorded first, so that a power cut does not leave a gap.
+    /// Deletes the files before an entry. The new start is recorded first, so that a power cut does
+    /// not leave a gap.
     ///
     /// # Errors
     /// Returns I/O errors.
@@ -218,12 +284,19 @@ impl Store {
         let _writing = self.writing.lock();
         let previous = self.index().start;
         if start > previous {
-            self.folder.open(&format!("{START_PREFIX}{start}"))?.sync()?;
+            self.folder
+                .open(&format!("{START_PREFIX}{start}"))?
+                .sync()?;
             self.folder.sync_names()?;
             self.change_index(|index| index.start = start);
             ignore_not_found(self.folder.remove(&format!("{START_PREFIX}{previous}")))?;
         }
-        let old: Vec<Arc<Header>> = self.index().headers().take_while(|header| header.last < start.max(previous)).cloned().collect();
+        let old: Vec<Arc<Header>> = self
+            .index()
+            .headers()
+            .take_while(|header| header.last < start.max(previous))
+            .cloned()
+            .collect();
         for header in old {
             ignore_not_found(self.folder.remove(&file::name(&header)))?;
             self.change_index(|index| index.files.remove(&header.first));

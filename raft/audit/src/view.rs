@@ -20,7 +20,11 @@ pub struct Part {
 
 impl Part {
     fn in_memory(block: Arc<Block>) -> Self {
-        Self { first: block.first(), last: block.last(), source: Source::Memory(block) }
+        Self {
+            first: block.first(),
+            last: block.last(),
+            source: Source::Memory(block),
+        }
     }
 
     /// Returns the file's header, or `None` if the entries are in memory.
@@ -37,7 +41,10 @@ impl Part {
     pub fn start_unix_ms(&self) -> i64 {
         match &self.source {
             Source::File(_, header) => header.earliest_unix_ms,
-            Source::Memory(block) => block.entries.first().map_or(0, |entry| entry.time.as_millis()),
+            Source::Memory(block) => block
+                .entries
+                .first()
+                .map_or(0, |entry| entry.time.as_millis()),
         }
     }
 
@@ -50,7 +57,13 @@ impl Part {
             Source::File(store, header) => Arc::new(store.load(header)?.unwrap_or_default()),
             Source::Memory(block) => Arc::clone(block),
         };
-        Ok(if (block.first(), block.last()) == (self.first, self.last) { block } else { Arc::new(block.slice(self.first, self.last)) })
+        Ok(
+            if (block.first(), block.last()) == (self.first, self.last) {
+                block
+            } else {
+                Arc::new(block.slice(self.first, self.last))
+            },
+        )
     }
 }
 
@@ -72,7 +85,12 @@ impl View {
     /// Checks whether any entries are missing that the node should have.
     #[must_use]
     pub fn has_gap(&self) -> bool {
-        self.parts.iter().try_fold(self.expected_from, |next, part| (part.first <= next).then_some(part.last + 1)).is_none()
+        self.parts
+            .iter()
+            .try_fold(self.expected_from, |next, part| {
+                (part.first <= next).then_some(part.last + 1)
+            })
+            .is_none()
     }
 
     pub(crate) fn new(store: Option<Arc<Store>>, queued: Vec<Arc<Block>>, state: Block) -> Self {
@@ -84,7 +102,11 @@ impl View {
             expected_from = expected_from.min(index.expected_from().unwrap_or(u64::MAX));
             next = index.start();
             for header in index.headers() {
-                parts.push(Part { first: header.first, last: header.last, source: Source::File(Arc::clone(&store), Arc::clone(header)) });
+                parts.push(Part {
+                    first: header.first,
+                    last: header.last,
+                    source: Source::File(Arc::clone(&store), Arc::clone(header)),
+                });
             }
         }
         parts.sort_by_key(|part| part.first);
@@ -95,6 +117,9 @@ impl View {
             part.first <= part.last
         });
         parts.push(Part::in_memory(Arc::new(state)));
-        Self { expected_from: expected_from.min(parts[0].first), parts }
+        Self {
+            expected_from: expected_from.min(parts[0].first),
+            parts,
+        }
     }
 }

@@ -9,8 +9,9 @@ use crate::folder::LogFile;
 use std::io;
 use std::sync::Arc;
 
-/// Zeros are written one page at a time. Linux caches a large write as one unit. After a large write, it would count half a megabyte as
-/// written whenever a record changes a few bytes in that range.
+/// Zeros are written one page at a time. Linux caches a large write as one unit. After a large
+/// write, it would count half a megabyte as written whenever a record changes a few bytes in that
+/// range.
 static PAGE: [u8; 4_096] = [0; 4_096];
 
 /// An append-only file and its write position.
@@ -27,7 +28,12 @@ impl AppendFile {
     /// Wraps a file that has data up to `end`, and only zeros from there to `size`.
     #[must_use]
     pub fn new(file: Arc<dyn LogFile>, end: u64, size: u64, step: u64) -> Self {
-        Self { file, end, preallocated: size, step }
+        Self {
+            file,
+            end,
+            preallocated: size,
+            step,
+        }
     }
 
     /// Returns the offset of the next append.
@@ -39,7 +45,8 @@ impl AppendFile {
     /// Appends bytes. They are durable when this returns.
     ///
     /// # Errors
-    /// Returns any I/O error. The bytes then do not count as appended, and the next append overwrites them.
+    /// Returns any I/O error. The bytes then do not count as appended, and the next append
+    /// overwrites them.
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let end = self.end + bytes.len() as u64;
         self.file.write(bytes, self.end)?;

@@ -6,12 +6,12 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// A large file is synced each time this many bytes have been written. So a sync of the Raft log on the same disk waits for at most this
-/// much data, which takes 3 ms to write at 400 MB/s.
+/// A large file is synced each time this many bytes have been written. So a sync of the Raft log on
+/// the same disk waits for at most this much data, which takes 3 ms to write at 400 MB/s.
 const UNSYNCED_BYTES_MAX: usize = 1 << 20;
 
-/// Writes a file atomically, so that a power cut leaves either the old or the new contents. Writes a temporary file, syncs it, renames it,
-/// and syncs the directory.
+/// Writes a file atomically, so that a power cut leaves either the old or the new contents. Writes
+/// a temporary file, syncs it, renames it, and syncs the directory.
 ///
 /// # Errors
 /// Returns any I/O error.
@@ -29,19 +29,35 @@ pub fn write_private(path: &Path, pieces: &[&[u8]]) -> io::Result<()> {
 
 fn write_with_mode(path: &Path, pieces: &[&[u8]], mode: u32) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
-    write_and_sync(retry(|| OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&temporary))?, pieces)?;
+    write_and_sync(
+        retry(|| {
+            OpenOptions::new()
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(mode)
+                .open(&temporary)
+        })?,
+        pieces,
+    )?;
     std::fs::rename(&temporary, path)?;
     sync_dir(parent_dir(path))
 }
 
-/// Returns the directory that contains a path. The parent of a bare file name is empty, which cannot be opened.
+/// Returns the directory that contains a path. The parent of a bare file name is empty, which
+/// cannot be opened.
 fn parent_dir(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    path.parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
 }
 
 /// Writes the contents of a new file, and syncs it.
 fn write_and_sync(mut file: File, pieces: &[&[u8]]) -> io::Result<()> {
-    for part in pieces.iter().flat_map(|piece| piece.chunks(UNSYNCED_BYTES_MAX)) {
+    for part in pieces
+        .iter()
+        .flat_map(|piece| piece.chunks(UNSYNCED_BYTES_MAX))
+    {
         file.write_all(part)?;
         if part.len() == UNSYNCED_BYTES_MAX {
             file.sync_data()?;
@@ -68,12 +84,16 @@ pub fn create_dir(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |_| sync_dir(parent_dir(path)))
 }
 
-/// Like [`write_private`], but reads the temporary file back and renames it only if `check` accepts the contents. Removes the temporary
-/// file on failure.
+/// Like [`write_private`], but reads the temporary file back and renames it only if `check` accepts
+/// the contents. Removes the temporary file on failure.
 ///
 /// # Errors
 /// Returns any I/O error, or the error from `check`.
-pub fn write_checked(path: &Path, bytes: impl AsRef<[u8]>, check: impl FnOnce(&[u8]) -> io::Result<()>) -> io::Result<()> {
+pub fn write_checked(
+    path: &Path,
+    bytes: impl AsRef<[u8]>,
+    check: impl FnOnce(&[u8]) -> io::Result<()>,
+) -> io::Result<()> {
     if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("it is not a regular file"));
     }
@@ -81,10 +101,19 @@ pub fn write_checked(path: &Path, bytes: impl AsRef<[u8]>, check: impl FnOnce(&[
     temporary.push(".part");
     // A crash may have left this file behind.
     let _ = std::fs::remove_file(&temporary);
-    let written = write_and_sync(OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?, &[bytes.as_ref()]);
+    let written = write_and_sync(
+        OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&temporary)?,
+        &[bytes.as_ref()],
+    );
     // A large buffer is freed before the file is read back.
     drop(bytes);
-    let renamed = written.and_then(|()| check(&std::fs::read(&temporary)?)).and_then(|()| std::fs::rename(&temporary, path));
+    let renamed = written
+        .and_then(|()| check(&std::fs::read(&temporary)?))
+        .and_then(|()| std::fs::rename(&temporary, path));
     renamed.inspect_err(|_| drop(std::fs::remove_file(&temporary)))?;
     sync_dir(parent_dir(path))
 }
@@ -95,7 +124,11 @@ mod tests {
 
     #[test]
     fn parent_of_a_bare_file_name_is_the_working_directory() {
-        for (path, parent) in [("gate.state", "."), ("gates/gate.state", "gates"), ("/gate.state", "/")] {
+        for (path, parent) in [
+            ("gate.state", "."),
+            ("gates/gate.state", "gates"),
+            ("/gate.state", "/"),
+        ] {
             assert_eq!(parent_dir(Path::new(path)), Path::new(parent));
         }
         sync_dir(parent_dir(Path::new("gate.state"))).expect("the directory can be synced");

@@ -1,4 +1,5 @@
-//! The file system operations that a journal needs. They are traits, so that a simulated file system can lose power at each operation.
+//! The file system operations that a journal needs. They are traits, so that a simulated file
+//! system can lose power at each operation.
 
 use crate::descriptors::retry;
 use crate::files;
@@ -28,13 +29,15 @@ pub trait Folder: Send + Sync + 'static {
     /// Returns any other I/O error.
     fn find(&self, name: &str) -> io::Result<Option<Arc<dyn LogFile>>>;
 
-    /// Renames a file, replacing any file with the new name. A power cut can undo this until [`Folder::sync_names`] is called.
+    /// Renames a file, replacing any file with the new name. A power cut can undo this until
+    /// [`Folder::sync_names`] is called.
     ///
     /// # Errors
     /// Returns any I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a file. Open handles can still read it. A power cut can undo this until [`Folder::sync_names`] is called.
+    /// Removes a file. Open handles can still read it. A power cut can undo this until
+    /// [`Folder::sync_names`] is called.
     ///
     /// # Errors
     /// Returns any I/O error.
@@ -91,11 +94,20 @@ impl Directory {
 
 impl Folder for Directory {
     fn names(&self) -> io::Result<Vec<String>> {
-        retry(|| std::fs::read_dir(&self.0))?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        retry(|| std::fs::read_dir(&self.0))?
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect()
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn LogFile>> {
-        let file = retry(|| OpenOptions::new().read(true).write(true).create(true).truncate(false).open(self.0.join(name)))?;
+        let file = retry(|| {
+            OpenOptions::new()
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .open(self.0.join(name))
+        })?;
         Ok(Arc::new(file))
     }
 

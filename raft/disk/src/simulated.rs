@@ -1,5 +1,6 @@
-//! An in-memory disk that can lose power at any single step: each write, each sync, and each change of a directory entry. Unsynced data
-//! then survives completely, not at all, or in some sectors. Used to test code that writes through [`Folder`].
+//! An in-memory disk that can lose power at any single step: each write, each sync, and each change
+//! of a directory entry. Unsynced data then survives completely, not at all, or in some sectors.
+//! Used to test code that writes through [`Folder`].
 
 use crate::folder::{Folder, LogFile};
 use parking_lot::Mutex;
@@ -31,7 +32,11 @@ impl DiskState {
     /// Counts a step. Fails once the power has been cut.
     fn step(&mut self) -> io::Result<()> {
         self.steps += 1;
-        if self.power_cut_after.is_some_and(|cut| self.steps > cut) { Err(io::Error::other("no power")) } else { Ok(()) }
+        if self.power_cut_after.is_some_and(|cut| self.steps > cut) {
+            Err(io::Error::other("no power"))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -54,7 +59,10 @@ impl SimulatedDisk {
     /// Creates an empty disk that loses power after this many steps.
     #[must_use]
     pub fn cut_at(step: usize) -> Self {
-        Self(Arc::new(Mutex::new(DiskState { power_cut_after: Some(step), ..DiskState::default() })))
+        Self(Arc::new(Mutex::new(DiskState {
+            power_cut_after: Some(step),
+            ..DiskState::default()
+        })))
     }
 
     /// Returns the number of steps so far.
@@ -69,7 +77,8 @@ impl SimulatedDisk {
         self.0.lock().files.len()
     }
 
-    /// Sets whether every write fails because the disk is full. The data of a failed write may reach the file anyway.
+    /// Sets whether every write fails because the disk is full. The data of a failed write may
+    /// reach the file anyway.
     pub fn set_full(&self, is_full: bool) {
         self.0.lock().is_full = is_full;
     }
@@ -79,7 +88,11 @@ impl SimulatedDisk {
     pub fn after_crash(&self, mode: CrashMode) -> Self {
         let state = self.0.lock();
         // xorshift64, so that every run selects the same sectors.
-        let mut rng = if let CrashMode::Mixed(seed) = mode { seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1 } else { 1 };
+        let mut rng = if let CrashMode::Mixed(seed) = mode {
+            seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1
+        } else {
+            1
+        };
         let mut survives = || match mode {
             CrashMode::Lost => false,
             CrashMode::Kept => true,
@@ -102,14 +115,31 @@ impl SimulatedDisk {
                     old[..length].copy_from_slice(&new[..length]);
                 }
             }
-            files.push(FileContents { cached: bytes.clone(), synced: bytes });
+            files.push(FileContents {
+                cached: bytes.clone(),
+                synced: bytes,
+            });
         }
         let mut names = BTreeMap::new();
-        for name in state.cached.keys().chain(state.synced.keys()).collect::<BTreeSet<_>>() {
-            let directory = if survives() { &state.cached } else { &state.synced };
+        for name in state
+            .cached
+            .keys()
+            .chain(state.synced.keys())
+            .collect::<BTreeSet<_>>()
+        {
+            let directory = if survives() {
+                &state.cached
+            } else {
+                &state.synced
+            };
             names.extend(directory.get(name).map(|file| (name.clone(), *file)));
         }
-        Self(Arc::new(Mutex::new(DiskState { files, cached: names.clone(), synced: names, ..DiskState::default() })))
+        Self(Arc::new(Mutex::new(DiskState {
+            files,
+            cached: names.clone(),
+            synced: names,
+            ..DiskState::default()
+        })))
     }
 }
 
@@ -149,7 +179,11 @@ impl Folder for SimulatedDisk {
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut state = self.0.lock();
         state.step()?;
-        state.cached.remove(name).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
+        state
+            .cached
+            .remove(name)
+            .map(drop)
+            .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn sync_names(&self) -> io::Result<()> {
@@ -169,7 +203,9 @@ impl LogFile for SimulatedFile {
 
     fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<()> {
         let state = self.0.0.lock();
-        let bytes = usize::try_from(at).ok().and_then(|at| state.files[self.1].cached.get(at..)?.get(..buffer.len()));
+        let bytes = usize::try_from(at)
+            .ok()
+            .and_then(|at| state.files[self.1].cached.get(at..)?.get(..buffer.len()));
         buffer.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
@@ -178,7 +214,11 @@ impl LogFile for SimulatedFile {
         let mut state = self.0.0.lock();
         // The power may fail in the middle of the write, so some of the data may reach the disk.
         let result = state.step();
-        let result = if state.is_full { Err(io::ErrorKind::StorageFull.into()) } else { result };
+        let result = if state.is_full {
+            Err(io::ErrorKind::StorageFull.into())
+        } else {
+            result
+        };
         let at = usize::try_from(at).map_err(io::Error::other)?;
         let cached = &mut state.files[self.1].cached;
         cached.resize(cached.len().max(at + bytes.len()), 0);

@@ -1,5 +1,5 @@
-//! The Unix socket `DATA/admin.sock`, with mode 600. A user who can open it can also read the node's keys, so it needs no further
-//! authentication.
+//! The Unix socket `DATA/admin.sock`, with mode 600. A user who can open it can also read the
+//! node's keys, so it needs no further authentication.
 
 use crate::{Connection, ConnectionInfo, Transport};
 use std::fs::{self, File, Permissions};
@@ -14,7 +14,8 @@ pub const ADMIN_SOCKET: &str = "admin.sock";
 
 /// The longest path that fits in a Unix socket address on Linux.
 const PATH_BYTES_MAX: usize = 107;
-/// The listen backlog. The clients are administrators and their scripts, and only a few connect at a time.
+/// The listen backlog. The clients are administrators and their scripts, and only a few connect at
+/// a time.
 const BACKLOG: u32 = 128;
 
 /// A listening admin socket. Dropping it removes its file.
@@ -25,13 +26,15 @@ pub struct AdminSocket {
 }
 
 impl AdminSocket {
-    /// Listens in the data directory of the node named `node`. The caller holds the directory's lock, so an existing socket file is stale.
+    /// Listens in the data directory of the node named `node`. The caller holds the directory's
+    /// lock, so an existing socket file is stale.
     ///
     /// # Errors
     /// Returns any I/O error.
     pub fn bind(data_dir: &Path, node: &str) -> io::Result<Self> {
         let path = data_dir.join(ADMIN_SOCKET);
-        // Scripts wait for the file and then connect, so it gets its name only when the socket listens.
+        // Scripts wait for the file and then connect, so it gets its name only when the socket
+        // listens.
         let temporary = path.with_extension("tmp");
         // If the file cannot be removed, `bind` reports the error.
         let _ = fs::remove_file(&temporary);
@@ -42,13 +45,25 @@ impl AdminSocket {
         fs::set_permissions(&temporary, Permissions::from_mode(0o600))?;
         let listener = socket.listen(BACKLOG)?;
         fs::rename(&temporary, &path)?;
-        Ok(Self { listener, path, node: node.to_owned() })
+        Ok(Self {
+            listener,
+            path,
+            node: node.to_owned(),
+        })
     }
 
     pub(crate) async fn accept(&self) -> io::Result<Connection> {
         let (stream, _) = self.listener.accept().await?;
-        let transport = Transport::Local(format!("{}@{}", user_name(stream.peer_cred()?.uid()), self.node));
-        Ok(Connection::new(stream, ConnectionInfo::new(None, transport), None))
+        let transport = Transport::Local(format!(
+            "{}@{}",
+            user_name(stream.peer_cred()?.uid()),
+            self.node
+        ));
+        Ok(Connection::new(
+            stream,
+            ConnectionInfo::new(None, transport),
+            None,
+        ))
     }
 }
 
@@ -64,19 +79,32 @@ pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
     UnixStream::connect(socket_path).await
 }
 
-/// Returns an equivalent path that fits in a socket address, however long `path` is. It is valid while the returned file is open.
+/// Returns an equivalent path that fits in a socket address, however long `path` is. It is valid
+/// while the returned file is open.
 fn short_path(path: &Path) -> io::Result<(PathBuf, Option<File>)> {
-    let Some((folder, name)) = path.parent().zip(path.file_name()).filter(|_| path.as_os_str().len() > PATH_BYTES_MAX) else {
+    let Some((folder, name)) = path
+        .parent()
+        .zip(path.file_name())
+        .filter(|_| path.as_os_str().len() > PATH_BYTES_MAX)
+    else {
         return Ok((path.to_owned(), None));
     };
     let folder = File::open(folder)?;
-    Ok((Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name), Some(folder)))
+    Ok((
+        Path::new("/proc/self/fd")
+            .join(folder.as_raw_fd().to_string())
+            .join(name),
+        Some(folder),
+    ))
 }
 
 /// Returns a user's name, or the numeric id if the user is not in `/etc/passwd`.
 fn user_name(uid: u32) -> String {
     let uid = uid.to_string();
     let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let line = users.lines().find(|line| line.split(':').nth(2) == Some(&uid));
-    line.and_then(|line| line.split(':').next()).map_or(uid, str::to_owned)
+    let line = users
+        .lines()
+        .find(|line| line.split(':').nth(2) == Some(&uid));
+    line.and_then(|line| line.split(':').next())
+        .map_or(uid, str::to_owned)
 }

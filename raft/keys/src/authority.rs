@@ -1,9 +1,13 @@
-//! The site's certificate authority (CA). It uses ECDSA P-256, and is valid from 2020 to 2099 regardless of the clock at its creation.
+//! The site's certificate authority (CA). It uses ECDSA P-256, and is valid from 2020 to 2099
+//! regardless of the clock at its creation.
 
 use crate::fingerprint::Fingerprint;
 use crate::{KeyError, random};
 use labkeeper_proto::v1::AuthorityKeys;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData as _, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    PublicKeyData as _, date_time_ymd,
+};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
@@ -17,8 +21,11 @@ impl Ca {
     /// # Errors
     /// Fails if the text contains no valid certificate.
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
-        let der = CertificateDer::from_pem_slice(text.as_bytes()).ok().filter(|der| x509_parser::parse_x509_certificate(der).is_ok());
-        der.map(Self).ok_or_else(|| KeyError::unusable("not a certificate in PEM form"))
+        let der = CertificateDer::from_pem_slice(text.as_bytes())
+            .ok()
+            .filter(|der| x509_parser::parse_x509_certificate(der).is_ok());
+        der.map(Self)
+            .ok_or_else(|| KeyError::unusable("not a certificate in PEM form"))
     }
 
     /// Returns the certificate in PEM format, as in `ca.crt`.
@@ -43,25 +50,41 @@ impl Ca {
 pub(crate) fn generate() -> Result<AuthorityKeys, KeyError> {
     let key = KeyPair::generate().map_err(KeyError::unusable)?;
     let certificate = params(&key).self_signed(&key).map_err(KeyError::unusable)?;
-    Ok(AuthorityKeys { certificate: certificate.der().to_vec(), key: key.serialize_der(), seal: random::<32>()?.to_vec() })
+    Ok(AuthorityKeys {
+        certificate: certificate.der().to_vec(),
+        key: key.serialize_der(),
+        seal: random::<32>()?.to_vec(),
+    })
 }
 
 /// Loads a CA for signing certificates.
 pub(crate) fn issuer(authority: &AuthorityKeys) -> Result<Issuer<'static, KeyPair>, KeyError> {
     let key = KeyPair::try_from(authority.key.as_slice()).map_err(KeyError::unusable)?;
-    let certified = x509_parser::parse_x509_certificate(&authority.certificate).map_err(KeyError::unusable)?.1;
+    let certified = x509_parser::parse_x509_certificate(&authority.certificate)
+        .map_err(KeyError::unusable)?
+        .1;
     if certified.public_key().raw != key.subject_public_key_info() {
-        return Err(KeyError::unusable("the CA's private key does not match its certificate"));
+        return Err(KeyError::unusable(
+            "the CA's private key does not match its certificate",
+        ));
     }
     Ok(Issuer::new(params(&key), key))
 }
 
-/// Returns the parameters of a CA certificate. The name is derived from the key, so a browser that trusts two sites can distinguish them.
-/// The name is a stored format: certificates that are signed years later must use it as their issuer name.
+/// Returns the parameters of a CA certificate. The name is derived from the key, so a browser that
+/// trusts two sites can distinguish them. The name is a stored format: certificates that are signed
+/// years later must use it as their issuer name.
 fn params(key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, format!("Labkeeper site {}", hex::encode(&Fingerprint::of(key.der_bytes()).0[..8])));
-    (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2099, 12, 31));
+    params.distinguished_name.push(
+        DnType::CommonName,
+        format!(
+            "Labkeeper site {}",
+            hex::encode(&Fingerprint::of(key.der_bytes()).0[..8])
+        ),
+    );
+    (params.not_before, params.not_after) =
+        (date_time_ymd(2020, 1, 1), date_time_ymd(2099, 12, 31));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params

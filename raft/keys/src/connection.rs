@@ -41,8 +41,16 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(stream: impl ByteStream, info: ConnectionInfo, slot: Option<SlotOwner>) -> Self {
-        Self { stream: Box::new(stream), info, _slot: slot }
+    pub(crate) fn new(
+        stream: impl ByteStream,
+        info: ConnectionInfo,
+        slot: Option<SlotOwner>,
+    ) -> Self {
+        Self {
+            stream: Box::new(stream),
+            info,
+            _slot: slot,
+        }
     }
 
     /// Returns the origin, transport and authentication of the connection.
@@ -81,17 +89,29 @@ impl Connected for Connection {
 }
 
 impl AsyncRead for Connection {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         self.stream(cx)?.poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Connection {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.stream(cx)?.poll_write(cx, buf)
     }
 
-    fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         self.stream(cx)?.poll_write_vectored(cx, bufs)
     }
 

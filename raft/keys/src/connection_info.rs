@@ -1,4 +1,5 @@
-//! Describes the origin, transport and authentication of a connection. Every request on the connection carries this as an extension.
+//! Describes the origin, transport and authentication of a connection. Every request on the
+//! connection carries this as an extension.
 
 use crate::limit::Slot;
 use crate::{ActiveRequest, Fingerprint};
@@ -16,8 +17,8 @@ pub enum Transport {
     Plaintext,
     /// TLS. The traffic is encrypted, but the caller is not authenticated.
     Tls,
-    /// TLS with a client certificate that the site's CA has signed for this node id. The replicated state decides whether that node is
-    /// still a member.
+    /// TLS with a client certificate that the site's CA has signed for this node id. The replicated
+    /// state decides whether that node is still a member.
     Member(NodeId),
     /// `admin.sock`. Contains the caller's Unix user and this node's name, such as `root@cryo-a`.
     Local(String),
@@ -29,7 +30,8 @@ pub struct ConnectionInfo {
     /// The remote address; `None` for `admin.sock`.
     pub address: Option<SocketAddr>,
     pub transport: Transport,
-    /// The public key whose private key the caller has proven to hold, regardless of who signed its certificate.
+    /// The public key whose private key the caller has proven to hold, regardless of who signed its
+    /// certificate.
     pub key: Option<Fingerprint>,
     /// The CA that signed the certificate of a [`Transport::Member`].
     pub authority: Option<Fingerprint>,
@@ -44,7 +46,8 @@ pub struct ConnectionInfo {
 pub(crate) struct ConnectionFlags {
     closed: AtomicBool,
     is_peer: AtomicBool,
-    /// Wakes the task that serves the connection. The task must notice that the connection was closed even if the client sends nothing.
+    /// Wakes the task that serves the connection. The task must notice that the connection was
+    /// closed even if the client sends nothing.
     task: AtomicWaker,
 }
 
@@ -60,7 +63,11 @@ impl ConnectionFlags {
 
     pub(crate) fn poll_closed(&self, cx: &Context<'_>) -> Poll<()> {
         self.task.register(cx.waker());
-        if self.is_closed() { Poll::Ready(()) } else { Poll::Pending }
+        if self.is_closed() {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
     }
 }
 
@@ -69,10 +76,19 @@ impl ConnectionInfo {
     #[must_use]
     pub fn new(address: Option<SocketAddr>, transport: Transport) -> Self {
         let same_host = address.is_none_or(|address| address.ip().to_canonical().is_loopback());
-        Self { address, transport, key: None, authority: None, same_host, flags: Arc::default(), slot: None }
+        Self {
+            address,
+            transport,
+            key: None,
+            authority: None,
+            same_host,
+            flags: Arc::default(),
+            slot: None,
+        }
     }
 
-    /// Returns whether secrets may be sent on the connection: it is encrypted, or does not leave this host.
+    /// Returns whether secrets may be sent on the connection: it is encrypted, or does not leave
+    /// this host.
     #[must_use]
     pub fn is_private(&self) -> bool {
         self.transport != Transport::Plaintext || self.same_host
@@ -99,7 +115,9 @@ impl ConnectionInfo {
     /// # Errors
     /// Returns an error message if the port has too many busy connections.
     pub fn begin_request(&self) -> Result<ActiveRequest, String> {
-        self.slot.as_ref().map_or_else(|| Ok(ActiveRequest::default()), Slot::begin_request)
+        self.slot
+            .as_ref()
+            .map_or_else(|| Ok(ActiveRequest::default()), Slot::begin_request)
     }
 
     /// Exempts another node's connection from the port's limit.

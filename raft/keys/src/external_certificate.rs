@@ -1,4 +1,5 @@
-//! An externally issued certificate for the web UI, which browsers already trust: `listen.http_cert` and `listen.http_key`.
+//! An externally issued certificate for the web UI, which browsers already trust:
+//! `listen.http_cert` and `listen.http_key`.
 
 use crate::KeyError;
 use crate::tls::{self, PROVIDER};
@@ -13,7 +14,8 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How long before its expiry a certificate is reported, as for tokens. ACME clients renew about 30 days before the expiry.
+/// How long before its expiry a certificate is reported, as for tokens. ACME clients renew about 30
+/// days before the expiry.
 const EXPIRY_WARNING_S: i64 = 14 * 86_400;
 
 /// The paths of the certificate and key files, and the last matching pair that was read from them.
@@ -27,11 +29,16 @@ impl ExternalCertificate {
     /// Reads a certificate with its chain, and its key. Both may be in one file.
     ///
     /// # Errors
-    /// Fails if either file cannot be read, or if the key does not match the certificate. The error names the file.
+    /// Fails if either file cannot be read, or if the key does not match the certificate. The error
+    /// names the file.
     pub fn open(certificate: &Path, key: &Path) -> Result<Self, KeyError> {
         let pair = read(certificate, key)?;
         let served = Mutex::new((pair.clone(), tls::for_clients(pair, tls::HTTP1)));
-        Ok(Self { certificate: certificate.to_owned(), key: key.to_owned(), served })
+        Ok(Self {
+            certificate: certificate.to_owned(),
+            key: key.to_owned(),
+            served,
+        })
     }
 
     /// Reloads the files. New connections use the new certificate.
@@ -55,8 +62,12 @@ impl ExternalCertificate {
         let der = pair.cert.first()?;
         let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
         let until = certificate.validity().not_after;
-        (until.timestamp() - now.as_millis() / 1_000 < EXPIRY_WARNING_S)
-            .then(|| format!("the certificate in {} (listen.http_cert) is valid only until {until}: renew it", self.certificate.display()))
+        (until.timestamp() - now.as_millis() / 1_000 < EXPIRY_WARNING_S).then(|| {
+            format!(
+                "the certificate in {} (listen.http_cert) is valid only until {until}: renew it",
+                self.certificate.display()
+            )
+        })
     }
 
     pub(crate) fn config(&self) -> Arc<ServerConfig> {
@@ -75,17 +86,35 @@ impl ExternalCertificate {
 
 fn read(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, KeyError> {
     let unusable = |name: &str, path: &Path, cause: &dyn Display| {
-        KeyError::new(ErrorCode::HttpCertificateUnusable, format!("listen.{name} = {}: {cause}", path.display()))
+        KeyError::new(
+            ErrorCode::HttpCertificateUnusable,
+            format!("listen.{name} = {}: {cause}", path.display()),
+        )
     };
-    let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let chain =
+        CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let chain = chain.map_err(|error| unusable("http_cert", certificate, &error))?;
     if chain.is_empty() {
-        return Err(unusable("http_cert", certificate, &"the file contains no certificate in PEM form"));
+        return Err(unusable(
+            "http_cert",
+            certificate,
+            &"the file contains no certificate in PEM form",
+        ));
     }
     let text = std::fs::read(key).map_err(|error| unusable("http_key", key, &error))?;
-    let private_key = PrivateKeyDer::from_pem_slice(&text)
-        .map_err(|_| unusable("http_key", key, &"the file contains no PEM key without a passphrase"))?;
+    let private_key = PrivateKeyDer::from_pem_slice(&text).map_err(|_| {
+        unusable(
+            "http_key",
+            key,
+            &"the file contains no PEM key without a passphrase",
+        )
+    })?;
     let pair = CertifiedKey::from_der(chain, private_key, &PROVIDER);
-    pair.map(Arc::new)
-        .map_err(|error| unusable("http_key", key, &format_args!("the key does not match {} ({error})", certificate.display())))
+    pair.map(Arc::new).map_err(|error| {
+        unusable(
+            "http_key",
+            key,
+            &format_args!("the key does not match {} ({error})", certificate.display()),
+        )
+    })
 }

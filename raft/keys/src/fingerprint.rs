@@ -3,7 +3,8 @@
 use ring::digest::{SHA256, digest};
 use std::fmt;
 
-/// A SHA-256 hash. It is displayed in the format of `openssl x509 -fingerprint -sha256` and of browsers.
+/// A SHA-256 hash. It is displayed in the format of `openssl x509 -fingerprint -sha256` and of
+/// browsers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint(pub [u8; 32]);
 

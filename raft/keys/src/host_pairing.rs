@@ -1,6 +1,7 @@
 //! The keys with which a site and one driver host authenticate each other (ADR 0087).
 //!
-//! Both certificates are self-signed. Neither comes from the site's CA, so no node accepts them, and a rotation of the CA keeps them valid.
+//! Both certificates are self-signed. Neither comes from the site's CA, so no node accepts them,
+//! and a rotation of the CA keeps them valid.
 
 use crate::KeyError;
 use rcgen::{CertificateParams, DnType, KeyPair};
@@ -24,14 +25,22 @@ impl HostPairing {
         let (host_certificate, host_key) = self_signed("Labkeeper driver host")?;
         let (site_certificate, site_key) = self_signed("Labkeeper site of a driver host")?;
         let site = format!("{host_certificate}{site_certificate}{site_key}");
-        Ok(Self { host: format!("{host_certificate}{host_key}"), site_certificate, site })
+        Ok(Self {
+            host: format!("{host_certificate}{host_key}"),
+            site_certificate,
+            site,
+        })
     }
 }
 
-/// Returns a certificate and its key. It is valid from 1975 to 4096, so a wrong clock cannot disconnect a host.
+/// Returns a certificate and its key. It is valid from 1975 to 4096, so a wrong clock cannot
+/// disconnect a host.
 fn self_signed(name: &str) -> Result<(String, String), KeyError> {
     let key = KeyPair::generate().map_err(KeyError::unusable)?;
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
-    Ok((params.self_signed(&key).map_err(KeyError::unusable)?.pem(), key.serialize_pem()))
+    Ok((
+        params.self_signed(&key).map_err(KeyError::unusable)?.pem(),
+        key.serialize_pem(),
+    ))
 }

@@ -6,11 +6,12 @@
 //!                                └─► encrypted secrets
 //! ```
 //!
-//! Every node has the key of the site's certificate authority (CA), and signs its own certificate. The validity dates in certificates are
-//! for browsers: this crate never checks a peer's dates against the clock.
+//! Every node has the key of the site's certificate authority (CA), and signs its own certificate.
+//! The validity dates in certificates are for browsers: this crate never checks a peer's dates
+//! against the clock.
 //!
-//! This crate knows nothing of consensus, users or permissions. It reports how a connection was authenticated, and other crates authorize
-//! it.
+//! This crate knows nothing of consensus, users or permissions. It reports how a connection was
+//! authenticated, and other crates authorize it.
 
 mod admin_socket;
 mod authority;
@@ -62,7 +63,10 @@ pub struct KeyError {
 
 impl KeyError {
     fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self {
+            code,
+            message: message.into(),
+        }
     }
 
     fn unusable(cause: impl Display) -> Self {
@@ -82,5 +86,7 @@ impl KeyError {
 fn random<const N: usize>() -> Result<[u8; N], KeyError> {
     let mut bytes = [0; N];
     let filled = ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), &mut bytes);
-    filled.map(|()| bytes).map_err(|_| KeyError::unusable("the operating system's random number generator failed"))
+    filled
+        .map(|()| bytes)
+        .map_err(|_| KeyError::unusable("the operating system's random number generator failed"))
 }

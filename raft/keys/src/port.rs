@@ -1,7 +1,9 @@
-//! Serves plaintext and TLS on one port. A TLS handshake starts with the byte `0x16`, and no HTTP request does.
+//! Serves plaintext and TLS on one port. A TLS handshake starts with the byte `0x16`, and no HTTP
+//! request does.
 //!
-//! Each connection is set up in its own task, so none waits for another. Raft heartbeats share the port with all clients, so the addresses
-//! of cluster members have a separate handshake queue. [`ConnectionLimit`] bounds the number of connections.
+//! Each connection is set up in its own task, so none waits for another. Raft heartbeats share the
+//! port with all clients, so the addresses of cluster members have a separate handshake queue.
+//! [`ConnectionLimit`] bounds the number of connections.
 
 use crate::keyring::Purpose;
 use crate::limit::{ConnectionTable, SlotOwner};
@@ -23,33 +25,44 @@ use tokio_rustls::{LazyConfigAcceptor, TlsStream};
 
 /// The record type with which every TLS connection starts.
 const HANDSHAKE: u8 = 0x16;
-/// The time from accepting a connection to the end of its handshake. Allows for two round trips with two lost packets.
+/// The time from accepting a connection to the end of its handshake. Allows for two round trips
+/// with two lost packets.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout is counted in this many steps. A period in which the port's threads are busy costs one step, however long it lasts.
+/// The timeout is counted in this many steps. A period in which the port's threads are busy costs
+/// one step, however long it lasts.
 const HANDSHAKE_STEPS: u32 = 10;
 /// Concurrent handshakes per queue. Each has up to 64 KiB of buffers, which is 16 MiB in total.
 const HANDSHAKES_MAX: usize = 256;
-/// Concurrent handshakes per address. One address gets an eighth of `HANDSHAKES_MAX`, so that a runaway program cannot lock out other
-/// clients.
+/// Concurrent handshakes per address. One address gets an eighth of `HANDSHAKES_MAX`, so that a
+/// runaway program cannot lock out other clients.
 const HANDSHAKES_PER_ADDRESS_MAX: usize = 32;
-/// Connections per queue, including those that have sent nothing yet. A thousand clients can reconnect at once. Beyond this, the oldest is
-/// dropped.
+/// Connections per queue, including those that have sent nothing yet. A thousand clients can
+/// reconnect at once. Beyond this, the oldest is dropped.
 const WAITING_MAX: usize = 1_024;
-/// Maximum number of established connections that the server has not taken yet. The server takes each one immediately.
+/// Maximum number of established connections that the server has not taken yet. The server takes
+/// each one immediately.
 const ESTABLISHED_MAX: usize = 64;
-/// The pause after a failed `accept`, for example when all file descriptors are in use. It equals one heartbeat interval.
+/// The pause after a failed `accept`, for example when all file descriptors are in use. It equals
+/// one heartbeat interval.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A stream of incoming connections. Create it in the runtime that will serve them. It listens until it is dropped.
+/// A stream of incoming connections. Create it in the runtime that will serve them. It listens
+/// until it is dropped.
 pub struct Port {
     established: mpsc::Receiver<Connection>,
     _listening: JoinSet<()>,
 }
 
 impl Port {
-    /// Creates the port for API clients and other nodes. It also serves `admin.sock`, if that is given.
+    /// Creates the port for API clients and other nodes. It also serves `admin.sock`, if that is
+    /// given.
     #[must_use]
-    pub fn grpc(listener: TcpListener, keyring: Keyring, admin: Option<AdminSocket>, limit: ConnectionLimit) -> Self {
+    pub fn grpc(
+        listener: TcpListener,
+        keyring: Keyring,
+        admin: Option<AdminSocket>,
+        limit: ConnectionLimit,
+    ) -> Self {
         Self::new(listener, keyring, Purpose::Grpc, admin, limit)
     }
 
@@ -59,15 +72,30 @@ impl Port {
         Self::new(listener, keyring, Purpose::Http, None, limit)
     }
 
-    fn new(listener: TcpListener, keyring: Keyring, purpose: Purpose, admin: Option<AdminSocket>, limit: ConnectionLimit) -> Self {
+    fn new(
+        listener: TcpListener,
+        keyring: Keyring,
+        purpose: Purpose,
+        admin: Option<AdminSocket>,
+        limit: ConnectionLimit,
+    ) -> Self {
         let (sender, established) = mpsc::channel(ESTABLISHED_MAX);
         let mut listening = JoinSet::new();
         if let Some(admin) = admin {
             let (sender, limit) = (sender.clone(), limit.clone());
-            listening.spawn(async move { while sender.send(accept_with_retry(&limit, || admin.accept()).await).await.is_ok() {} });
+            listening.spawn(async move {
+                while sender
+                    .send(accept_with_retry(&limit, || admin.accept()).await)
+                    .await
+                    .is_ok()
+                {}
+            });
         }
         listening.spawn(listen(listener, keyring, purpose, limit, sender));
-        Self { established, _listening: listening }
+        Self {
+            established,
+            _listening: listening,
+        }
     }
 
     /// Waits for the next connection. This method is cancel-safe.
@@ -84,11 +112,16 @@ impl Stream for Port {
     type Item = io::Result<Connection>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.established.poll_recv(cx).map(|connection| connection.map(Ok))
+        self.established
+            .poll_recv(cx)
+            .map(|connection| connection.map(Ok))
     }
 }
 
-async fn accept_with_retry<T, F: Future<Output = io::Result<T>>>(limit: &ConnectionLimit, accept: impl Fn() -> F) -> T {
+async fn accept_with_retry<T, F: Future<Output = io::Result<T>>>(
+    limit: &ConnectionLimit,
+    accept: impl Fn() -> F,
+) -> T {
     loop {
         match accept().await {
             Ok(accepted) => return accepted,
@@ -101,24 +134,40 @@ async fn accept_with_retry<T, F: Future<Output = io::Result<T>>>(limit: &Connect
     }
 }
 
-async fn listen(listener: TcpListener, keyring: Keyring, purpose: Purpose, limit: ConnectionLimit, sender: mpsc::Sender<Connection>) {
-    let table = ConnectionTable::new(limit.clone(), listener.local_addr().map_or(0, |address| address.port()));
+async fn listen(
+    listener: TcpListener,
+    keyring: Keyring,
+    purpose: Purpose,
+    limit: ConnectionLimit,
+    sender: mpsc::Sender<Connection>,
+) {
+    let table = ConnectionTable::new(
+        limit.clone(),
+        listener.local_addr().map_or(0, |address| address.port()),
+    );
     let (mut members, mut others) = (HandshakeQueue::new(), HandshakeQueue::new());
     loop {
         let descriptor = table.reserve().await;
         let (tcp, from) = accept_with_retry(&limit, || listener.accept()).await;
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
-        // Without `TCP_NODELAY`, a small response waits 40 ms for the acknowledgement of the previous one.
+        // Without `TCP_NODELAY`, a small response waits 40 ms for the acknowledgement of the
+        // previous one.
         let _ = tcp.set_nodelay(true);
         let mut info = ConnectionInfo::new(Some(from), Transport::Plaintext);
-        info.same_host |= tcp.local_addr().is_ok_and(|to| to.ip().to_canonical() == from.ip());
+        info.same_host |= tcp
+            .local_addr()
+            .is_ok_and(|to| to.ip().to_canonical() == from.ip());
         let slot = SlotOwner(table.add(descriptor, info.flags.clone(), from.ip()));
         info.slot = Some(slot.0.clone());
         if !keyring.accepts_tls(purpose) {
             let _ = sender.send(Connection::new(tcp, info, Some(slot))).await;
             continue;
         }
-        let queue = if keyring.has_member_at(from.ip()) { &mut members } else { &mut others };
+        let queue = if keyring.has_member_at(from.ip()) {
+            &mut members
+        } else {
+            &mut others
+        };
         let (keyring, sender) = (keyring.clone(), sender.clone());
         queue.spawn(from.ip(), |limits| async move {
             let flags = info.flags.clone();
@@ -129,14 +178,16 @@ async fn listen(listener: TcpListener, keyring: Keyring, purpose: Purpose, limit
             };
             match established {
                 Ok(connection) => drop(sender.send(connection).await),
-                Err(error) => tracing::debug!(%from, %error, "a connection ended before its first request"),
+                Err(error) => {
+                    tracing::debug!(%from, %error, "a connection ended before its first request")
+                }
             }
         });
     }
 }
 
-/// Waits for [`HANDSHAKE_TIMEOUT`], not counting the time in which expensive requests occupy the port's threads. That delay is not the
-/// client's fault.
+/// Waits for [`HANDSHAKE_TIMEOUT`], not counting the time in which expensive requests occupy the
+/// port's threads. That delay is not the client's fault.
 async fn handshake_timeout() {
     for _ in 0..HANDSHAKE_STEPS {
         sleep(HANDSHAKE_TIMEOUT / HANDSHAKE_STEPS).await;
@@ -156,11 +207,16 @@ async fn negotiate(
     if first != [HANDSHAKE] {
         return Ok(Connection::new(tcp, info, Some(slot)));
     }
-    let _permits = (limits.per_address.acquire().await, limits.per_queue.acquire().await);
+    let _permits = (
+        limits.per_address.acquire().await,
+        limits.per_queue.acquire().await,
+    );
     let local_ip = tcp.local_addr()?.ip().to_canonical();
     let started = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
     let config = keyring.server_config(purpose, started.client_hello().server_name(), local_ip);
-    let stream = started.into_stream(config.ok_or_else(|| io::Error::other("this node has no certificate"))?).await?;
+    let stream = started
+        .into_stream(config.ok_or_else(|| io::Error::other("this node has no certificate"))?)
+        .await?;
     info.transport = Transport::Tls;
     if let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() {
         keyring.identify_client(certificate, &mut info);
@@ -187,10 +243,18 @@ struct HandshakeLimits {
 
 impl HandshakeQueue {
     fn new() -> Self {
-        Self { pending: VecDeque::new(), handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)), tasks: JoinSet::new() }
+        Self {
+            pending: VecDeque::new(),
+            handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+            tasks: JoinSet::new(),
+        }
     }
 
-    fn spawn<F: Future<Output = ()> + Send + 'static>(&mut self, from: IpAddr, handshake: impl FnOnce(HandshakeLimits) -> F) {
+    fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        from: IpAddr,
+        handshake: impl FnOnce(HandshakeLimits) -> F,
+    ) {
         while self.tasks.try_join_next().is_some() {}
         self.pending.retain(|(.., task)| !task.is_finished());
         if self.pending.len() >= WAITING_MAX
@@ -200,11 +264,13 @@ impl HandshakeQueue {
         }
         let limits = match self.pending.iter().find(|(address, ..)| *address == from) {
             Some((_, limits, _)) => limits.clone(),
-            None => {
-                HandshakeLimits { per_address: Arc::new(Semaphore::new(HANDSHAKES_PER_ADDRESS_MAX)), per_queue: self.handshakes.clone() }
-            }
+            None => HandshakeLimits {
+                per_address: Arc::new(Semaphore::new(HANDSHAKES_PER_ADDRESS_MAX)),
+                per_queue: self.handshakes.clone(),
+            },
         };
-        self.pending.push_back((from, limits.clone(), self.tasks.spawn(handshake(limits))));
+        self.pending
+            .push_back((from, limits.clone(), self.tasks.spawn(handshake(limits))));
     }
 }
 
@@ -220,6 +286,10 @@ mod tests {
         advance(HANDSHAKE_TIMEOUT * 10).await;
         let resumed = Instant::now();
         timeout.await;
-        assert!((HANDSHAKE_TIMEOUT / 2..HANDSHAKE_TIMEOUT).contains(&resumed.elapsed()), "{:?}", resumed.elapsed());
+        assert!(
+            (HANDSHAKE_TIMEOUT / 2..HANDSHAKE_TIMEOUT).contains(&resumed.elapsed()),
+            "{:?}",
+            resumed.elapsed()
+        );
     }
 }

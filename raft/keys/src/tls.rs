@@ -1,8 +1,10 @@
-//! TLS configurations for both sides of a handshake: the certificates that are presented, and those that are accepted.
+//! TLS configurations for both sides of a handshake: the certificates that are presented, and those
+//! that are accepted.
 //!
-//! A certificate is verified as of the first second of its own validity, so a wrong clock cannot partition a site. A client may present any
-//! certificate whose key it has, or none. The result is recorded in its [`crate::ConnectionInfo`] and authorized later, so that a refusal
-//! is an error message instead of a TLS alert.
+//! A certificate is verified as of the first second of its own validity, so a wrong clock cannot
+//! partition a site. A client may present any certificate whose key it has, or none. The result is
+//! recorded in its [`crate::ConnectionInfo`] and authorized later, so that a refusal is an error
+//! message instead of a TLS alert.
 
 use crate::certificate::{Claims, NODE_NAME};
 use crate::{Ca, Fingerprint, JoinCode, KeyError};
@@ -15,7 +17,8 @@ use rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, PeerIncompatible, RootCertStore, ServerConfig, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, PeerIncompatible, RootCertStore,
+    ServerConfig, SignatureScheme,
 };
 use std::io;
 use std::sync::{Arc, LazyLock};
@@ -26,16 +29,19 @@ use tokio_rustls::client::TlsStream;
 
 /// The server name under which a node without a site presents the certificate for its setup code.
 pub(crate) const SETUP_NAME: &str = "setup.labkeeper.internal";
-/// The ALPN protocols for browsers. A WebSocket needs HTTP/1.1, and the web UI makes few other requests.
+/// The ALPN protocols for browsers. A WebSocket needs HTTP/1.1, and the web UI makes few other
+/// requests.
 pub(crate) const HTTP1: &[&str] = &["http/1.1"];
 /// The ALPN protocols for API clients. gRPC needs HTTP/2, and gRPC-Web may use either.
 pub(crate) const HTTP2: &[&str] = &["h2", "http/1.1"];
 
 const HAS_VERSIONS: &str = "ring has cipher suites for every version of TLS";
 
-pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
+pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
+    LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
 
-/// The client-side TLS configuration for calling a node. Requires TLS 1.3 and a certificate from a known CA.
+/// The client-side TLS configuration for calling a node. Requires TLS 1.3 and a certificate from a
+/// known CA.
 #[derive(Clone, Debug)]
 pub struct Tls {
     config: Arc<ClientConfig>,
@@ -52,38 +58,63 @@ impl Tls {
     /// Trusts the node without a site that generated this setup code.
     #[must_use]
     pub fn for_setup(code: &JoinCode) -> Self {
-        Self { name: SETUP_NAME, ..Self::new(vec![code.pin.to_vec()], None) }
+        Self {
+            name: SETUP_NAME,
+            ..Self::new(vec![code.pin.to_vec()], None)
+        }
     }
 
-    /// Trusts every CA whose fingerprint starts with one of `pins`. Presents `identity` as the client certificate, if it is given.
+    /// Trusts every CA whose fingerprint starts with one of `pins`. Presents `identity` as the
+    /// client certificate, if it is given.
     pub(crate) fn new(pins: Vec<Vec<u8>>, identity: Option<Arc<CertifiedKey>>) -> Self {
-        let builder = ClientConfig::builder_with_provider(PROVIDER.clone()).with_protocol_versions(&[&TLS13]).expect(HAS_VERSIONS);
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(PinnedCaVerifier(pins)));
+        let builder = ClientConfig::builder_with_provider(PROVIDER.clone())
+            .with_protocol_versions(&[&TLS13])
+            .expect(HAS_VERSIONS);
+        let builder = builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(PinnedCaVerifier(pins)));
         let mut config = match identity {
-            Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))),
+            Some(identity) => {
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
+            }
             None => builder.with_no_client_auth(),
         };
         config.alpn_protocols = protocols(HTTP2);
         config.resumption = Resumption::disabled();
-        Self { config: Arc::new(config), name: NODE_NAME }
+        Self {
+            config: Arc::new(config),
+            name: NODE_NAME,
+        }
     }
 
     /// Performs the TLS handshake on a TCP connection.
     ///
     /// # Errors
-    /// Fails if the server does not support TLS, or if its certificate is from another CA ([`is_untrusted`]).
+    /// Fails if the server does not support TLS, or if its certificate is from another CA
+    /// ([`is_untrusted`]).
     pub async fn handshake(&self, tcp: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        TlsConnector::from(self.config.clone()).connect(ServerName::try_from(self.name).map_err(io::Error::other)?, tcp).await
+        TlsConnector::from(self.config.clone())
+            .connect(
+                ServerName::try_from(self.name).map_err(io::Error::other)?,
+                tcp,
+            )
+            .await
     }
 }
 
-/// Returns whether a connection failed because the server's certificate is not from the expected CA.
+/// Returns whether a connection failed because the server's certificate is not from the expected
+/// CA.
 #[must_use]
 pub fn is_untrusted(error: &(dyn std::error::Error + 'static)) -> bool {
     let mut causes = std::iter::successors(Some(error), |error| error.source());
     causes.any(|cause| {
-        let inner = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
-        matches!(inner.and_then(|inner| inner.downcast_ref()), Some(Error::InvalidCertificate(_)))
+        let inner = cause
+            .downcast_ref::<io::Error>()
+            .and_then(io::Error::get_ref);
+        matches!(
+            inner.and_then(|inner| inner.downcast_ref()),
+            Some(Error::InvalidCertificate(_))
+        )
     })
 }
 
@@ -91,15 +122,21 @@ pub fn is_untrusted(error: &(dyn std::error::Error + 'static)) -> bool {
 pub(crate) fn certified(chain: Vec<Vec<u8>>, key: &[u8]) -> Result<Arc<CertifiedKey>, KeyError> {
     let chain = chain.into_iter().map(CertificateDer::from).collect();
     let key = PrivatePkcs8KeyDer::from(key.to_vec());
-    CertifiedKey::from_der(chain, key.into(), &PROVIDER).map(Arc::new).map_err(KeyError::unusable)
+    CertifiedKey::from_der(chain, key.into(), &PROVIDER)
+        .map(Arc::new)
+        .map_err(KeyError::unusable)
 }
 
-/// Returns the server configuration for clients that request [`NODE_NAME`]. It requires TLS 1.3 and asks for a client certificate. Browsers
-/// get another configuration, because that request would make a browser prompt its user.
+/// Returns the server configuration for clients that request [`NODE_NAME`]. It requires TLS 1.3 and
+/// asks for a client certificate. Browsers get another configuration, because that request would
+/// make a browser prompt its user.
 pub(crate) fn for_nodes(identity: Arc<CertifiedKey>) -> Arc<ServerConfig> {
-    let builder = ServerConfig::builder_with_provider(PROVIDER.clone()).with_protocol_versions(&[&TLS13]).expect(HAS_VERSIONS);
-    let mut config =
-        builder.with_client_cert_verifier(Arc::new(AnyKeyVerifier)).with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+    let builder = ServerConfig::builder_with_provider(PROVIDER.clone())
+        .with_protocol_versions(&[&TLS13])
+        .expect(HAS_VERSIONS);
+    let mut config = builder
+        .with_client_cert_verifier(Arc::new(AnyKeyVerifier))
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.alpn_protocols = protocols(HTTP2);
     // Disable session resumption, so that every connection proves possession of its key.
     (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
@@ -108,8 +145,12 @@ pub(crate) fn for_nodes(identity: Arc<CertifiedKey>) -> Arc<ServerConfig> {
 
 /// Returns the server configuration for all other clients.
 pub(crate) fn for_clients(identity: Arc<CertifiedKey>, alpn: &[&str]) -> Arc<ServerConfig> {
-    let builder = ServerConfig::builder_with_provider(PROVIDER.clone()).with_safe_default_protocol_versions().expect(HAS_VERSIONS);
-    let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+    let builder = ServerConfig::builder_with_provider(PROVIDER.clone())
+        .with_safe_default_protocol_versions()
+        .expect(HAS_VERSIONS);
+    let mut config = builder
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.alpn_protocols = protocols(alpn);
     Arc::new(config)
 }
@@ -121,18 +162,34 @@ fn protocols(names: &[&str]) -> Vec<Vec<u8>> {
 /// Returns whether a CA has signed a certificate. Ignores the current time.
 pub(crate) fn has_signed(ca: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> bool {
     let mut roots = RootCertStore::empty();
-    let (Ok(()), Ok(parsed), Some(claims)) = (roots.add(ca.clone()), ParsedCertificate::try_from(certificate), Claims::of(certificate))
-    else {
+    let (Ok(()), Ok(parsed), Some(claims)) = (
+        roots.add(ca.clone()),
+        ParsedCertificate::try_from(certificate),
+        Claims::of(certificate),
+    ) else {
         return false;
     };
     let valid_from = UnixTime::since_unix_epoch(Duration::from_secs(claims.from_s));
-    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], valid_from, PROVIDER.signature_verification_algorithms.all).is_ok()
+    verify_server_cert_signed_by_trust_anchor(
+        &parsed,
+        &roots,
+        &[],
+        valid_from,
+        PROVIDER.signature_verification_algorithms.all,
+    )
+    .is_ok()
 }
 
-/// The methods that both rustls verifiers share. They check that the peer holds the key of the certificate that it presents.
+/// The methods that both rustls verifiers share. They check that the peer holds the key of the
+/// certificate that it presents.
 macro_rules! signature_verification_methods {
     () => {
-        fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> SignatureResult {
+        fn verify_tls12_signature(
+            &self,
+            _: &[u8],
+            _: &CertificateDer<'_>,
+            _: &DigitallySignedStruct,
+        ) -> SignatureResult {
             Err(PeerIncompatible::Tls12NotOfferedOrEnabled.into())
         }
 
@@ -142,7 +199,12 @@ macro_rules! signature_verification_methods {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> SignatureResult {
-            verify_tls13_signature(message, certificate, signature, &PROVIDER.signature_verification_algorithms)
+            verify_tls13_signature(
+                message,
+                certificate,
+                signature,
+                &PROVIDER.signature_verification_algorithms,
+            )
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -153,8 +215,8 @@ macro_rules! signature_verification_methods {
 
 type SignatureResult = Result<HandshakeSignatureValid, Error>;
 
-/// Verifies a server by a prefix of its CA's fingerprint. A client needs nothing more, because a node presents the CA certificate after its
-/// own.
+/// Verifies a server by a prefix of its CA's fingerprint. A client needs nothing more, because a
+/// node presents the CA certificate after its own.
 #[derive(Debug)]
 struct PinnedCaVerifier(Vec<Vec<u8>>);
 
@@ -168,7 +230,12 @@ impl ServerCertVerifier for PinnedCaVerifier {
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match chain {
-            [ca] if self.0.iter().any(|pin| Fingerprint::of(ca).0.starts_with(pin)) && has_signed(ca, certificate) => {
+            [ca] if self
+                .0
+                .iter()
+                .any(|pin| Fingerprint::of(ca).0.starts_with(pin))
+                && has_signed(ca, certificate) =>
+            {
                 Ok(ServerCertVerified::assertion())
             }
             _ => Err(CertificateError::UnknownIssuer.into()),
@@ -190,7 +257,12 @@ impl ClientCertVerifier for AnyKeyVerifier {
         &[]
     }
 
-    fn verify_client_cert(&self, _: &CertificateDer<'_>, _: &[CertificateDer<'_>], _: UnixTime) -> Result<ClientCertVerified, Error> {
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
         Ok(ClientCertVerified::assertion())
     }
 

@@ -1,7 +1,9 @@
-//! The replicated store of screens and presets: named texts with their last revisions, and the images that they use.
+//! The replicated store of screens and presets: named texts with their last revisions, and the
+//! images that they use.
 //!
-//! The state machine does not validate a text. The API checks it and brings it into canonical form before it is proposed. A deletion is a
-//! revision without content, so a deleted document can be brought back, and its revision numbers do not start again.
+//! The state machine does not validate a text. The API checks it and brings it into canonical form
+//! before it is proposed. A deletion is a revision without content, so a deleted document can be
+//! brought back, and its revision numbers do not start again.
 
 mod change;
 
@@ -14,19 +16,24 @@ use std::sync::Arc;
 
 /// Maximum number of documents of one kind. A navigation list with more entries is of no use.
 pub const DOCUMENTS_MAX: usize = 200;
-/// Maximum size of a text. It fits about 800 drawing items or preset rows. All current texts of one kind take at most 12.5 MiB.
+/// Maximum size of a text. It fits about 800 drawing items or preset rows. All current texts of one
+/// kind take at most 12.5 MiB.
 pub const TEXT_BYTES_MAX: usize = 64 << 10;
-/// Maximum length of a document's name or an image's file name. It equals the limit of all other names.
+/// Maximum length of a document's name or an image's file name. It equals the limit of all other
+/// names.
 pub const NAME_BYTES_MAX: usize = 64;
 /// Maximum number of stored revisions of a document, including the current one.
 pub const REVISIONS_MAX: usize = 20;
-/// Maximum size of the texts of all earlier revisions together. It fits every revision of 200 documents of 2 KiB.
+/// Maximum size of the texts of all earlier revisions together. It fits every revision of 200
+/// documents of 2 KiB.
 pub const EARLIER_BYTES_MAX: usize = 8 << 20;
-/// Maximum number of deleted documents whose revisions are retained. It covers the deletion of a quarter of all screens by mistake.
+/// Maximum number of deleted documents whose revisions are retained. It covers the deletion of a
+/// quarter of all screens by mistake.
 pub const DELETED_MAX: usize = 50;
 /// Maximum size of an image. It fits a detailed SVG, or a JPEG that fills a monitor.
 pub const IMAGE_BYTES_MAX: usize = 512 << 10;
-/// Maximum number of images of one document. They are proposed as one command, which therefore has at most 4 MiB.
+/// Maximum number of images of one document. They are proposed as one command, which therefore has
+/// at most 4 MiB.
 pub const DOCUMENT_IMAGES_MAX: usize = 8;
 /// Maximum size of all images together. Every snapshot and backup contains them.
 pub const IMAGES_BYTES_MAX: usize = 16 << 20;
@@ -77,7 +84,8 @@ pub struct Content {
 pub struct DocumentRevision {
     /// The number, from 1.
     pub number: u64,
-    /// The version of the store that this revision created. It orders the revisions of different documents.
+    /// The version of the store that this revision created. It orders the revisions of different
+    /// documents.
     pub version: u64,
     pub author: String,
     pub time: Timestamp,
@@ -90,7 +98,8 @@ pub struct DocumentRevision {
 pub struct DocumentChange {
     pub kind: DocumentKind,
     pub name: String,
-    /// The revision that must be current; 0 if the document must not exist. `None` replaces any revision.
+    /// The revision that must be current; 0 if the document must not exist. `None` replaces any
+    /// revision.
     pub expected_revision: Option<u64>,
     /// The new content; `None` deletes the document.
     pub content: Option<Content>,
@@ -101,7 +110,8 @@ pub struct DocumentChange {
 /// Images by their [`hash`].
 pub type Images = BTreeMap<String, Arc<[u8]>>;
 
-/// All documents and their images. [`crate::Machine::documents`] shares it, so that a reader can work on it outside the state's lock.
+/// All documents and their images. [`crate::Machine::documents`] shares it, so that a reader can
+/// work on it outside the state's lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Documents {
     /// The number of changes so far.
@@ -116,10 +126,13 @@ impl Documents {
     /// Returns the stored revisions of a document, oldest first.
     #[must_use]
     pub fn history(&self, kind: DocumentKind, name: &str) -> &[Arc<DocumentRevision>] {
-        self.revisions.get(&(kind, name.to_owned())).map_or(&[], Vec::as_slice)
+        self.revisions
+            .get(&(kind, name.to_owned()))
+            .map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the current revision of a document and its content; `None` if the document does not exist or is deleted.
+    /// Returns the current revision of a document and its content; `None` if the document does not
+    /// exist or is deleted.
     #[must_use]
     pub fn current(&self, kind: DocumentKind, name: &str) -> Option<(&DocumentRevision, &Content)> {
         let revision = self.history(kind, name).last()?;
@@ -127,10 +140,20 @@ impl Documents {
     }
 
     /// Returns the name, current revision and content of each document of a kind, ordered by name.
-    pub fn list(&self, kind: DocumentKind) -> impl Iterator<Item = (&str, &DocumentRevision, &Content)> {
-        self.revisions.iter().filter(move |(key, _)| key.0 == kind).filter_map(|(key, revisions)| {
-            let revision = revisions.last()?;
-            Some((key.1.as_str(), revision.as_ref(), revision.content.as_ref()?))
-        })
+    pub fn list(
+        &self,
+        kind: DocumentKind,
+    ) -> impl Iterator<Item = (&str, &DocumentRevision, &Content)> {
+        self.revisions
+            .iter()
+            .filter(move |(key, _)| key.0 == kind)
+            .filter_map(|(key, revisions)| {
+                let revision = revisions.last()?;
+                Some((
+                    key.1.as_str(),
+                    revision.as_ref(),
+                    revision.content.as_ref()?,
+                ))
+            })
     }
 }

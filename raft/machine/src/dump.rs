@@ -1,14 +1,19 @@
-//! The whole state as plain data, from which snapshots are made and restored. The encoding is defined elsewhere.
+//! The whole state as plain data, from which snapshots are made and restored. The encoding is
+//! defined elsewhere.
 
 use crate::cluster::feature_level::FeatureLevel;
 use crate::log_command::NodeInfo;
-use crate::state::{AuditEntry, Cooldown, Drift, Hold, Ownership, Quarantine, ReachReport, Session, Setpoint, TakeoverRecord};
+use crate::state::{
+    AuditEntry, Cooldown, Drift, Hold, Ownership, Quarantine, ReachReport, Session, Setpoint,
+    TakeoverRecord,
+};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{LogIndex, Name, NodeId, SessionId, TagPath, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The whole state. Records are shared with the state machine, so a dump costs a few reference counts per record.
+/// The whole state. Records are shared with the state machine, so a dump costs a few reference
+/// counts per record.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Dump {
     /// Last applied index.
@@ -32,7 +37,8 @@ pub struct Dump {
     pub nodes: BTreeMap<NodeId, NodeInfo>,
     /// The ownership of every segment, including removed segments.
     pub ownerships: BTreeMap<String, Ownership>,
-    /// The newest session of each node. The session of a removed node is kept only while it is alive.
+    /// The newest session of each node. The session of a removed node is kept only while it is
+    /// alive.
     pub sessions: BTreeMap<NodeId, Session>,
     /// Id of the newest session in the site; 0 before the first.
     pub last_session: SessionId,
@@ -52,7 +58,8 @@ pub struct Dump {
     pub drifts: BTreeMap<TagPath, Drift>,
     /// The quarantined devices.
     pub quarantined: BTreeMap<Name, Quarantine>,
-    /// The devices that have moved out of a segment, but that the segment's owner may still control.
+    /// The devices that have moved out of a segment, but that the segment's owner may still
+    /// control.
     pub device_moves: crate::ownership::device_moves::DeviceMoves,
     pub setpoints: BTreeMap<TagPath, Arc<Setpoint>>,
     /// The stored tag commands, in no particular order.

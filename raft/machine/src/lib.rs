@@ -1,4 +1,5 @@
-//! The replicated state machine: pure, deterministic and total. Everything that the nodes of a site must agree on is decided here.
+//! The replicated state machine: pure, deterministic and total. Everything that the nodes of a site
+//! must agree on is decided here.
 //!
 //! ```text
 //!   log entry: EntryStamp + LogCommand --> Machine::apply --> ApplyResult: reply to the proposer, effects as hints
@@ -19,21 +20,23 @@
 //!        run_records   the records and queues of runs
 //! ```
 //!
-//! **Deterministic.** The same entries give a bit-identical state on every node and at every replay. The crate reads no clock (time comes
-//! with the entry) and uses no random numbers, threads or maps with an unstable order (`clippy.toml` forbids them). Nothing depends on how
-//! often a snapshot was taken or restored.
+//! **Deterministic.** The same entries give a bit-identical state on every node and at every
+//! replay. The crate reads no clock (time comes with the entry) and uses no random numbers, threads
+//! or maps with an unstable order (`clippy.toml` forbids them). Nothing depends on how often a
+//! snapshot was taken or restored.
 //!
-//! **Total.** Every input has a result. A command that cannot be executed returns a typed [`Rejection`] and changes nothing. A panic would
-//! recur at every restart, on every replica. Arithmetic saturates where it could overflow, and each such place explains why that is
-//! harmless.
+//! **Total.** Every input has a result. A command that cannot be executed returns a typed
+//! [`Rejection`] and changes nothing. A panic would recur at every restart, on every replica.
+//! Arithmetic saturates where it could overflow, and each such place explains why that is harmless.
 //!
-//! **Bounded.** The size of the state is bounded by the site configuration plus the constants in `commands`, `audit`, `alarms`, `runs` and
-//! `run_records`.
-//! Applying a log command costs O(log n) in the number of stored tag commands. A change of the configuration, the nodes or their sessions
-//! may visit the whole state. A session renewal does not.
+//! **Bounded.** The size of the state is bounded by the site configuration plus the constants in
+//! `commands`, `audit`, `alarms`, `runs` and `run_records`.
+//! Applying a log command costs O(log n) in the number of stored tag commands. A change of the
+//! configuration, the nodes or their sessions may visit the whole state. A session renewal does
+//! not.
 //!
-//! [`invariant`] lists the numbered invariants. The state machine does not depend on encodings, disks, networks, consensus or drivers. It
-//! trusts the caller to pass only committed entries.
+//! [`invariant`] lists the numbered invariants. The state machine does not depend on encodings,
+//! disks, networks, consensus or drivers. It trusts the caller to pass only committed entries.
 
 pub mod access;
 pub mod alarms;
@@ -65,7 +68,9 @@ pub mod uploads;
 mod view;
 mod violations;
 
-pub use alarms::{AlarmCommand, AlarmOp, ConditionReport, ConfiguredAlarm, Flood, JOURNAL_MAX, JournalEntry};
+pub use alarms::{
+    AlarmCommand, AlarmOp, ConditionReport, ConfiguredAlarm, Flood, JOURNAL_MAX, JournalEntry,
+};
 pub use audit::{AUDIT_MAX, chain};
 pub use cluster::feature_level::FeatureLevel;
 pub use cluster::keys::KeyCommand;
@@ -73,7 +78,8 @@ pub use cluster::nodes::{DRIVER_DIGESTS_MAX, NODES_MAX};
 pub use cluster::recovery::{PreviousCluster, Recovery, RecoverySource, STALE_AFTER};
 pub use commands::control_lock::ControlOp;
 pub use commands::operate::{
-    ACTION_JSON_BYTES_MAX, ACTIONS_MAX, ActionRequest, OperateCommand, Ramp, RampOp, RampProgress, RampState, Selection, SelectionRequest,
+    ACTION_JSON_BYTES_MAX, ACTIONS_MAX, ActionRequest, OperateCommand, Ramp, RampOp, RampProgress,
+    RampState, Selection, SelectionRequest,
 };
 pub use commands::operate::{ActionSender, Assignment};
 pub use commands::{COMMANDS_MAX, DEADLINE_AHEAD_MAX, RETENTION, StoredCommand};
@@ -94,8 +100,9 @@ pub use site::SitePlan;
 pub use site::diff::diff;
 pub use site::versions::{BROWSER, SiteVersion, SiteVersions, site_at, undone_edits};
 pub use state::{
-    ActionCall, AuditEntry, CommandKind, Cooldown, Drift, Hold, HoldReason, Ownership, Quarantine, ReachReport, ReconcileOutcome, Session,
-    Setpoint, TagCommand, TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy,
+    ActionCall, AuditEntry, CommandKind, Cooldown, Drift, Hold, HoldReason, Ownership, Quarantine,
+    ReachReport, ReconcileOutcome, Session, Setpoint, TagCommand, TakeoverCause, TakeoverRecord,
+    TakeoverReport, Vacancy,
 };
 
 use labkeeper_model::site::SiteSpec;
@@ -103,8 +110,8 @@ use labkeeper_model::{ErrorCode, LogIndex, Name, NodeId, SessionId, TagPath, Tim
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The replicated state of a site. [`Machine::apply`] changes it. Records are reference-counted, so a clone or a dump costs a few machine
-/// words per record.
+/// The replicated state of a site. [`Machine::apply`] changes it. Records are reference-counted, so
+/// a clone or a dump costs a few machine words per record.
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
     applied: LogIndex,
@@ -114,15 +121,18 @@ pub struct Machine {
     /// Determines the format and the meaning of the log and the state.
     feature_level: FeatureLevel,
     site_id: Option<[u8; 16]>,
-    /// The clusters that this one has replaced, oldest first. Each restore or recovery of the site adds a few hundred bytes.
+    /// The clusters that this one has replaced, oldest first. Each restore or recovery of the site
+    /// adds a few hundred bytes.
     previous_clusters: Vec<PreviousCluster>,
     site: Arc<SiteSpec>,
     site_version: u64,
     site_versions: SiteVersions,
     nodes: BTreeMap<NodeId, NodeInfo>,
-    /// Includes removed segments: if a segment came back with a smaller epoch, a stale owner would pass the fence.
+    /// Includes removed segments: if a segment came back with a smaller epoch, a stale owner would
+    /// pass the fence.
     ownerships: BTreeMap<String, Ownership>,
-    /// The newest session of each node. The session of a removed node is kept only while it is alive.
+    /// The newest session of each node. The session of a removed node is kept only while it is
+    /// alive.
     sessions: BTreeMap<NodeId, Session>,
     /// Id of the newest session in the site; 0 before the first.
     last_session: SessionId,
@@ -172,8 +182,9 @@ impl Machine {
         Self::default()
     }
 
-    /// Applies one committed command. Never panics, except on an invariant violation in a debug build. A [`Rejection`] changes nothing but
-    /// the applied index, the time and, for a client request, the audit log.
+    /// Applies one committed command. Never panics, except on an invariant violation in a debug
+    /// build. A [`Rejection`] changes nothing but the applied index, the time and, for a client
+    /// request, the audit log.
     pub fn apply(&mut self, stamp: EntryStamp, command: LogCommand) -> ApplyResult {
         self.advance(stamp);
         let position = (self.applied, self.time);
@@ -192,28 +203,41 @@ impl Machine {
         self.commands.evict(self.time);
         self.commands.pack_some();
         self.evict_uploads();
-        let is_forward = position == (self.applied, self.time) || corrections < self.time_corrections;
-        self.violation_log.check(is_forward, Invariant::TimeForward, self.applied, || format!("{position:?}"));
+        let is_forward =
+            position == (self.applied, self.time) || corrections < self.time_corrections;
+        self.violation_log
+            .check(is_forward, Invariant::TimeForward, self.applied, || {
+                format!("{position:?}")
+            });
         ApplyResult { reply, effects }
     }
 
-    /// Applies an entry without a command (a blank entry or a membership change). Only the index, the term and the time advance. None of
-    /// them goes back, even if the stamp has a lower value.
+    /// Applies an entry without a command (a blank entry or a membership change). Only the index,
+    /// the term and the time advance. None of them goes back, even if the stamp has a lower value.
     pub fn advance(&mut self, stamp: EntryStamp) {
         self.applied = self.applied.max(stamp.index);
         self.term = self.term.max(stamp.term);
         self.time = self.time.max(stamp.time);
     }
 
-    fn dispatch(&mut self, command: LogCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    fn dispatch(
+        &mut self,
+        command: LogCommand,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         if self.site_id.is_none() && !matches!(command, LogCommand::InitializeSite { .. }) {
-            return Err(Rejection::new(ErrorCode::NotInitialised, msg!(not_initialized)));
+            return Err(Rejection::new(
+                ErrorCode::NotInitialised,
+                msg!(not_initialized),
+            ));
         }
         match command {
             LogCommand::Request(request) => {
                 let sender = self.sending_program(&request);
-                // A program also relies on a preset whose rows are all equal. There is nothing to write, so no restore is stored.
-                if let (Some((program, id)), Operation::StartRestore(restore)) = (&sender, &request.operation)
+                // A program also relies on a preset whose rows are all equal. There is nothing to
+                // write, so no restore is stored.
+                if let (Some((program, id)), Operation::StartRestore(restore)) =
+                    (&sender, &request.operation)
                     && restore.rows.is_empty()
                 {
                     self.record_program_command(program.clone(), *id, &restore.equal_rows);
@@ -225,28 +249,85 @@ impl Machine {
                 }
                 Ok(reply)
             }
-            LogCommand::InitializeSite { site_id, node, level } => self.initialize_site(site_id, node, level, effects),
-            LogCommand::AdmitNode { node, level } => self.check_ticket(&node, None).and_then(|()| self.admit_node(node, level, effects)),
+            LogCommand::InitializeSite {
+                site_id,
+                node,
+                level,
+            } => self.initialize_site(site_id, node, level, effects),
+            LogCommand::AdmitNode { node, level } => self
+                .check_ticket(&node, None)
+                .and_then(|()| self.admit_node(node, level, effects)),
             LogCommand::UpdateNode { id, node } => self.update_node(id, node, effects),
-            LogCommand::ReportCommands { node, reports } => Ok(self.report_commands(node, &reports, effects)),
-            LogCommand::ExpireCommands => Ok(self.expire_commands(effects)),
-            LogCommand::OpenSession { node, after, terms } => self.open_session(node, after, terms, effects),
-            LogCommand::RenewSession { node, session, seq } => self.renew_session(node, session, seq, effects),
-            LogCommand::ExpireSession { node, session, seq } => Ok(self.expire_session(node, session, seq, effects)),
-            LogCommand::EndSession { node, session } => self.end_session(node, session, effects),
-            LogCommand::ReleaseSegment { node, session, segment, epoch } => self.release_segment(node, session, &segment, epoch, effects),
-            LogCommand::PlaceSegments => Ok(self.place_segments(effects)),
-            LogCommand::ReportReach { node, session, segment, epoch, reached, total } => {
-                self.report_reach(&ownership::reach::ReachUpdate { node, session, segment: &segment, epoch, reached, total }, effects)
+            LogCommand::ReportCommands { node, reports } => {
+                Ok(self.report_commands(node, &reports, effects))
             }
-            LogCommand::ReportTakeover { node, segment, epoch, connected, read, enabled, devices_reached, devices } => {
-                let report = TakeoverReport { connected, read, enabled, devices_reached, devices };
+            LogCommand::ExpireCommands => Ok(self.expire_commands(effects)),
+            LogCommand::OpenSession { node, after, terms } => {
+                self.open_session(node, after, terms, effects)
+            }
+            LogCommand::RenewSession { node, session, seq } => {
+                self.renew_session(node, session, seq, effects)
+            }
+            LogCommand::ExpireSession { node, session, seq } => {
+                Ok(self.expire_session(node, session, seq, effects))
+            }
+            LogCommand::EndSession { node, session } => self.end_session(node, session, effects),
+            LogCommand::ReleaseSegment {
+                node,
+                session,
+                segment,
+                epoch,
+            } => self.release_segment(node, session, &segment, epoch, effects),
+            LogCommand::PlaceSegments => Ok(self.place_segments(effects)),
+            LogCommand::ReportReach {
+                node,
+                session,
+                segment,
+                epoch,
+                reached,
+                total,
+            } => self.report_reach(
+                &ownership::reach::ReachUpdate {
+                    node,
+                    session,
+                    segment: &segment,
+                    epoch,
+                    reached,
+                    total,
+                },
+                effects,
+            ),
+            LogCommand::ReportTakeover {
+                node,
+                segment,
+                epoch,
+                connected,
+                read,
+                enabled,
+                devices_reached,
+                devices,
+            } => {
+                let report = TakeoverReport {
+                    connected,
+                    read,
+                    enabled,
+                    devices_reached,
+                    devices,
+                };
                 self.report_takeover(node, &segment, epoch, report, effects)
             }
-            LogCommand::ReportReconciled { node, segment, epoch, outcomes } => {
-                self.report_reconciled(node, &segment, epoch, outcomes, effects)
-            }
-            LogCommand::SetQuarantine { node, device, epoch, reason } => self.set_quarantine(node, device, epoch, reason, effects),
+            LogCommand::ReportReconciled {
+                node,
+                segment,
+                epoch,
+                outcomes,
+            } => self.report_reconciled(node, &segment, epoch, outcomes, effects),
+            LogCommand::SetQuarantine {
+                node,
+                device,
+                epoch,
+                reason,
+            } => self.set_quarantine(node, device, epoch, reason, effects),
             LogCommand::Alarm(command) => self.alarms_command(command, effects),
             LogCommand::Interlock(command) => self.interlocks_command(command, effects),
             LogCommand::Operate(command) => self.operate_command(command, effects),
@@ -256,7 +337,11 @@ impl Machine {
             LogCommand::Part(part) => self.store_part(part),
             LogCommand::ReportOutageCheck(check) => Ok(self.report_outage_check(check, effects)),
             LogCommand::FireTimers => Ok(self.fire_timers(effects)),
-            LogCommand::ConfirmSite { node, session, version } => self.confirm_site(node, session, version, effects),
+            LogCommand::ConfirmSite {
+                node,
+                session,
+                version,
+            } => self.confirm_site(node, session, version, effects),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The commands of the Raft log. They are the only input that changes the replicated state of a running site.
+//! The commands of the Raft log. They are the only input that changes the replicated state of a
+//! running site.
 
 use crate::access::AccessCommand;
 use crate::alarms::AlarmCommand;
@@ -9,14 +10,17 @@ use crate::notifications::NotificationCommand;
 use crate::request::ClientRequest;
 use crate::state::ReconcileOutcome;
 use labkeeper_model::{
-    CommandId, CommandState, Epoch, ErrorCode, LeaseTerms, LogIndex, Name, NodeId, Revision, SessionId, TagPath, Timestamp, Value,
+    CommandId, CommandState, Epoch, ErrorCode, LeaseTerms, LogIndex, Name, NodeId, Revision,
+    SessionId, TagPath, Timestamp, Value,
 };
 
-/// The log position, time and term of a committed entry. The time comes from the leader that proposed the entry. The state machine uses the
-/// later of this time and its own, so a stamp never moves the site time back.
+/// The log position, time and term of a committed entry. The time comes from the leader that
+/// proposed the entry. The state machine uses the later of this time and its own, so a stamp never
+/// moves the site time back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryStamp {
-    /// Position in the log. Grows by at least one from entry to entry. The commands of a batch share it.
+    /// Position in the log. Grows by at least one from entry to entry. The commands of a batch
+    /// share it.
     pub index: LogIndex,
     /// The leader's clock.
     pub time: Timestamp,
@@ -29,7 +33,8 @@ pub struct EntryStamp {
 pub struct NodeInfo {
     /// Unique in the site.
     pub name: Name,
-    /// A random id that the node's data directory got at its creation. It distinguishes a retry from another node with the same name.
+    /// A random id that the node's data directory got at its creation. It distinguishes a retry
+    /// from another node with the same name.
     pub instance: [u8; 16],
     /// gRPC address, `host:port`.
     pub grpc: String,
@@ -50,7 +55,8 @@ pub struct SetpointRequest {
     pub tag: TagPath,
     /// The desired value, as the client sent it.
     pub value: Value,
-    /// Reject the request unless the tag's setpoint has this revision. 0 means that the tag has no setpoint.
+    /// Reject the request unless the tag's setpoint has this revision. 0 means that the tag has no
+    /// setpoint.
     pub expected_revision: Option<Revision>,
     /// The owner never starts the command after this time.
     pub deadline: Timestamp,
@@ -64,15 +70,18 @@ pub struct CommandReport {
     pub id: CommandId,
     /// The epoch under which the owner acted.
     pub epoch: Epoch,
-    /// The state that was reached: dispatched, written, verified, expired, failed, `verify_failed` or unknown.
+    /// The state that was reached: dispatched, written, verified, expired, failed, `verify_failed`
+    /// or unknown.
     pub state: CommandState,
     /// When the state was reached, by the owner's clock.
     pub time: Timestamp,
     /// The cause, if the command did not succeed.
     pub error: Option<(ErrorCode, String)>,
-    /// For an action in `dispatched`: the value of the device's own counter before the action is sent.
+    /// For an action in `dispatched`: the value of the device's own counter before the action is
+    /// sent.
     pub probe_before: Option<Value>,
-    /// For a `written` action: its result as JSON. For a `dispatched` action: its progress. Otherwise empty.
+    /// For a `written` action: its result as JSON. For a `dispatched` action: its progress.
+    /// Otherwise empty.
     pub output: String,
     /// For a `written` action of an actor: the state that it has assigned.
     pub assignments: Vec<crate::Assignment>,
@@ -92,7 +101,8 @@ pub enum LogCommand {
         /// The initial feature level.
         level: FeatureLevel,
     },
-    /// Admits a node. Its id is the index of this entry. A retry from the same instance gets the same id.
+    /// Admits a node. Its id is the index of this entry. A retry from the same instance gets the
+    /// same id.
     AdmitNode {
         node: NodeInfo,
         /// The newest feature level that the node's version supports.
@@ -109,12 +119,14 @@ pub enum LogCommand {
     },
     /// Ends the commands whose deadline passed before an owner started them.
     ExpireCommands,
-    /// Opens a session. The node thereby confirms that it controls no device under an earlier session. Ends the node's earlier session if
-    /// it is still alive, and grants the node the segments that it should own. The lease terms apply from this entry on.
+    /// Opens a session. The node thereby confirms that it controls no device under an earlier
+    /// session. Ends the node's earlier session if it is still alive, and grants the node the
+    /// segments that it should own. The lease terms apply from this entry on.
     OpenSession {
         node: NodeId,
-        /// The newest session of this node that the sender knew (0: none). The command is rejected with `Fenced` if a newer one exists. An
-        /// attempt whose response was lost may be committed much later, and would otherwise end the session that is in use by then.
+        /// The newest session of this node that the sender knew (0: none). The command is rejected
+        /// with `Fenced` if a newer one exists. An attempt whose response was lost may be committed
+        /// much later, and would otherwise end the session that is in use by then.
         after: SessionId,
         /// The terms from which the node computes its lease.
         terms: LeaseTerms,
@@ -126,15 +138,16 @@ pub enum LogCommand {
         /// Grows with each renewal.
         seq: u64,
     },
-    /// The leader reports that a session has expired. Does nothing if the log has an earlier entry with a renewal that the leader had not
-    /// seen.
+    /// The leader reports that a session has expired. Does nothing if the log has an earlier entry
+    /// with a renewal that the leader had not seen.
     ExpireSession {
         node: NodeId,
         session: SessionId,
         /// The newest renewal that the leader had seen.
         seq: u64,
     },
-    /// Ends the session of a node that shuts down as planned, after it has closed all connections to devices.
+    /// Ends the session of a node that shuts down as planned, after it has closed all connections
+    /// to devices.
     EndSession { node: NodeId, session: SessionId },
     /// An owner has released a segment and closed its connections to the devices.
     ReleaseSegment {
@@ -177,7 +190,8 @@ pub enum LogCommand {
         /// The total number of devices.
         devices: u32,
     },
-    /// An owner reports how it reconciled the setpoints of a segment with the devices after a takeover.
+    /// An owner reports how it reconciled the setpoints of a segment with the devices after a
+    /// takeover.
     ReportReconciled {
         /// The owner.
         node: NodeId,
@@ -215,8 +229,8 @@ pub enum LogCommand {
     ReportOutageCheck(crate::outage::OutageCheck),
     /// Fires all timers that are due.
     FireTimers,
-    /// An owner confirms that it runs this version of the site configuration or a later one, and has released the devices that left its
-    /// segments.
+    /// An owner confirms that it runs this version of the site configuration or a later one, and
+    /// has released the devices that left its segments.
     ConfirmSite {
         /// The owner.
         node: NodeId,

@@ -2,7 +2,9 @@
 
 use crate::state::TagCommand;
 use labkeeper_model::site::Problem;
-use labkeeper_model::{AlarmId, CommandId, ErrorCode, Message, Name, NodeId, Scope, SessionId, TagPath};
+use labkeeper_model::{
+    AlarmId, CommandId, ErrorCode, Message, Name, NodeId, Scope, SessionId, TagPath,
+};
 use std::fmt;
 use std::sync::Arc;
 
@@ -11,7 +13,8 @@ use std::sync::Arc;
 pub struct ApplyResult {
     /// The response for the proposer.
     pub reply: Result<Reply, Rejection>,
-    /// Hints only. An effect may be lost or repeated at a failover, so correctness must depend on the state alone.
+    /// Hints only. An effect may be lost or repeated at a failover, so correctness must depend on
+    /// the state alone.
     pub effects: Vec<Effect>,
 }
 
@@ -28,14 +31,16 @@ pub enum Reply {
     Command(Arc<TagCommand>),
     /// The result of a batch of reports from an owner.
     Reported {
-        /// The number of reports that were stale, for another segment, or for a command that has ended.
+        /// The number of reports that were stale, for another segment, or for a command that has
+        /// ended.
         refused: u32,
     },
     /// The session that was opened.
     Session(SessionId),
     /// The result of an attempt to expire a session.
     Expired {
-        /// Whether this command ended the session. If not, the session had been renewed or had already ended.
+        /// Whether this command ended the session. If not, the session had been renewed or had
+        /// already ended.
         ended: bool,
     },
 }
@@ -54,7 +59,11 @@ impl Rejection {
     /// Creates a rejection without configuration problems.
     #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<Message>) -> Self {
-        Self { code, message: message.into(), problems: vec![] }
+        Self {
+            code,
+            message: message.into(),
+            problems: vec![],
+        }
     }
 }
 
@@ -71,7 +80,8 @@ impl std::error::Error for Rejection {}
 pub enum Effect {
     /// A new site configuration was applied, or pending device moves have ended.
     SiteChanged,
-    /// A node was admitted, changed or removed, its drain started or ended, or the feature level was raised.
+    /// A node was admitted, changed or removed, its drain started or ended, or the feature level
+    /// was raised.
     NodesChanged,
     /// A session was opened or ended.
     SessionChanged { node: NodeId },
@@ -79,7 +89,8 @@ pub enum Effect {
     SessionRenewed { node: NodeId },
     /// A segment has a new owner, epoch or successor.
     OwnershipChanged { segment: String },
-    /// A node reported how many of a segment's devices it can reach. Other nodes may now have to probe the devices.
+    /// A node reported how many of a segment's devices it can reach. Other nodes may now have to
+    /// probe the devices.
     ReachChanged { segment: String },
     /// An owner has completed the takeover of a segment.
     TakenOver { segment: String },

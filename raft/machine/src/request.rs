@@ -1,4 +1,5 @@
-//! Client requests: the operations that users and their programs ask for, with their origin. The nodes' own commands are in `log_command`.
+//! Client requests: the operations that users and their programs ask for, with their origin. The
+//! nodes' own commands are in `log_command`.
 
 use crate::Machine;
 use crate::access::{AccessOp, AuthenticatedCaller, Credential};
@@ -24,14 +25,16 @@ pub struct ClientRequest {
     pub operation: Operation,
 }
 
-/// The request id, actor, client and reason of a request. Fields that an operation does not use are not stored with it.
+/// The request id, actor, client and reason of a request. Fields that an operation does not use are
+/// not stored with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestOrigin {
     /// The request id, which makes the operation [idempotent](crate::dedup) across retries.
     pub id: Option<CommandId>,
     /// The name of the user or program that makes the request.
     pub actor: String,
-    /// The program through which the request is made. Control locks and selections belong to one client.
+    /// The program through which the request is made. Control locks and selections belong to one
+    /// client.
     pub client: String,
     /// The reason for the request. For an acknowledgement or a comment, the comment text.
     pub reason: String,
@@ -40,13 +43,20 @@ pub struct RequestOrigin {
 impl RequestOrigin {
     /// Creates an origin without a request id or a client.
     pub fn new(actor: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self { actor: actor.into(), reason: reason.into(), ..Self::default() }
+        Self {
+            actor: actor.into(),
+            reason: reason.into(),
+            ..Self::default()
+        }
     }
 
     /// Sets the client.
     #[must_use]
     pub fn with_client(self, client: impl Into<String>) -> Self {
-        Self { client: client.into(), ..self }
+        Self {
+            client: client.into(),
+            ..self
+        }
     }
 }
 
@@ -92,7 +102,10 @@ pub enum Operation {
     /// Cancels a restore.
     CancelRestore { id: CommandId },
     /// Resumes or ends work that waits after an outage.
-    ResolveOutage { work: crate::outage::Work, resume: bool },
+    ResolveOutage {
+        work: crate::outage::Work,
+        resume: bool,
+    },
     /// Sends a test notification through a route.
     TestRoute { route: Name },
     /// Changes a program's run journal.
@@ -121,13 +134,14 @@ pub enum Operation {
     CorrectTime {
         /// The new time.
         to: Timestamp,
-        /// The number of corrections that the sender knew of. Nothing changes if there has been another correction since.
+        /// The number of corrections that the sender knew of. Nothing changes if there has been
+        /// another correction since.
         corrections: u64,
     },
     /// Manages users, tokens and secrets.
     Access(AccessOp),
-    /// Requests permission for a call that does not go through the log, so that the call is authorized and audited like any other
-    /// operation.
+    /// Requests permission for a call that does not go through the log, so that the call is
+    /// authorized and audited like any other operation.
     Permit {
         /// The permission that the call needs.
         permission: Permission,
@@ -144,12 +158,17 @@ impl Operation {
     /// Wraps the operation in a log command, without an authenticated caller.
     #[must_use]
     pub fn into_command(self, origin: RequestOrigin) -> LogCommand {
-        LogCommand::Request(Box::new(ClientRequest { caller: None, origin, operation: self }))
+        LogCommand::Request(Box::new(ClientRequest {
+            caller: None,
+            origin,
+            operation: self,
+        }))
     }
 }
 
 impl LogCommand {
-    /// Sets the request id that makes a client request [idempotent](crate::dedup). Other commands are returned unchanged.
+    /// Sets the request id that makes a client request [idempotent](crate::dedup). Other commands
+    /// are returned unchanged.
     #[must_use]
     pub fn with_request_id(mut self, id: CommandId) -> Self {
         if let Self::Request(request) = &mut self {
@@ -170,13 +189,21 @@ impl LogCommand {
     /// Returns the operation of a client request; `None` for a node's own command.
     #[must_use]
     pub fn operation(&self) -> Option<&Operation> {
-        if let Self::Request(request) = self { Some(&request.operation) } else { None }
+        if let Self::Request(request) = self {
+            Some(&request.operation)
+        } else {
+            None
+        }
     }
 }
 
 impl Machine {
     /// Identifies and authorizes the caller, and executes the request under the authenticated name.
-    pub(crate) fn handle_request(&mut self, mut request: ClientRequest, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn handle_request(
+        &mut self,
+        mut request: ClientRequest,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         let caller = match self.identify_caller(&request, self.time) {
             Ok(Some(caller)) => caller,
             Ok(None) => return self.execute_or_audit_refusal(request, Ok(()), effects),
@@ -186,24 +213,34 @@ impl Machine {
             }
         };
         let authorization = self.authorize_operation(&caller, &request.operation, self.time);
-        // The caller is removed from the request, so that a retry after a new login still counts as the same request.
-        let from = request.caller.take().map(|caller| caller.from).unwrap_or_default();
+        // The caller is removed from the request, so that a retry after a new login still counts as
+        // the same request.
+        let from = request
+            .caller
+            .take()
+            .map(|caller| caller.from)
+            .unwrap_or_default();
         let audit_identity = AuditIdentity {
             credential: caller.credential.map(Credential::id),
             ..AuditIdentity::new(&caller.name, &caller.auth_method(), &from)
         };
         request.origin.actor.clone_from(&audit_identity.actor);
-        // The web UI renews control automatically, even when no user is present. So a renewal does not count as a use of the credential.
-        let used = audit_identity.credential.filter(|_| !matches!(request.operation, Operation::Control(_, ControlOp::Renew)));
-        let reply =
-            self.with_audit_identity(audit_identity, |machine| machine.execute_or_audit_refusal(request, authorization, effects))?;
+        // The web UI renews control automatically, even when no user is present. So a renewal does
+        // not count as a use of the credential.
+        let used = audit_identity
+            .credential
+            .filter(|_| !matches!(request.operation, Operation::Control(_, ControlOp::Renew)));
+        let reply = self.with_audit_identity(audit_identity, |machine| {
+            machine.execute_or_audit_refusal(request, authorization, effects)
+        })?;
         if let Some(id) = used {
             self.mark_used(id);
         }
         Ok(reply)
     }
 
-    /// Executes an authorized request, and writes an audit entry if the request is denied or rejected.
+    /// Executes an authorized request, and writes an audit entry if the request is denied or
+    /// rejected.
     fn execute_or_audit_refusal(
         &mut self,
         request: ClientRequest,
@@ -220,7 +257,9 @@ impl Machine {
 
     pub(crate) fn execute(
         &mut self,
-        ClientRequest { origin, operation, .. }: ClientRequest,
+        ClientRequest {
+            origin, operation, ..
+        }: ClientRequest,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         let RequestOrigin { actor, reason, .. } = &origin;
@@ -237,24 +276,41 @@ impl Machine {
             Operation::Select(request) => self.select(request, origin, effects),
             Operation::Countersign(request) => self.countersign(&request, actor, effects),
             Operation::Deselect { id, tag } => self.deselect(&id, &tag, actor, effects),
-            Operation::ReleaseHold { tag, adopt } => self.release_hold(&tag, adopt, (actor, reason), effects),
+            Operation::ReleaseHold { tag, adopt } => {
+                self.release_hold(&tag, adopt, (actor, reason), effects)
+            }
             Operation::Alarm(alarm, operation) => self.alarm_op(&alarm, operation, origin, effects),
-            Operation::Control(scope, operation) => self.control_op(scope, operation, origin, effects),
-            Operation::Interlock(interlock, operation) => self.interlock_op(&interlock, operation, &origin, effects),
+            Operation::Control(scope, operation) => {
+                self.control_op(scope, operation, origin, effects)
+            }
+            Operation::Interlock(interlock, operation) => {
+                self.interlock_op(&interlock, operation, &origin, effects)
+            }
             Operation::Logbook(operation) => self.logbook_op(operation, &origin, effects),
             Operation::ChangeDocument(change) => self.change_document(change, actor, reason),
             Operation::StartRestore(request) => self.start_restore(request, origin, effects),
             Operation::CancelRestore { id } => self.cancel_restore(&id, &origin, effects),
-            Operation::ResolveOutage { work, resume } => self.resolve_outage(&work, resume, &origin, effects),
+            Operation::ResolveOutage { work, resume } => {
+                self.resolve_outage(&work, resume, &origin, effects)
+            }
             Operation::TestRoute { route } => self.test_route(&route, actor, reason),
             Operation::AppendRun(append) => self.append_run(append, actor, effects),
             Operation::Run(operation) => self.run_op(operation, &origin, effects),
-            Operation::ApplySite { site, expected_version } => self.apply_site(site, expected_version, &origin, effects),
-            Operation::SetDraining { node, draining } => self.set_draining(node, draining, actor, reason, effects),
+            Operation::ApplySite {
+                site,
+                expected_version,
+            } => self.apply_site(site, expected_version, &origin, effects),
+            Operation::SetDraining { node, draining } => {
+                self.set_draining(node, draining, actor, reason, effects)
+            }
             Operation::SetAllowedVoters { nodes } => self.set_allowed_voters(nodes, actor, reason),
             Operation::RemoveNode { id } => self.remove_node(id, actor, effects),
-            Operation::RaiseFeatureLevel { level, members } => self.raise_feature_level(level, &members, actor, effects),
-            Operation::CorrectTime { to, corrections } => self.correct_time(to, corrections, &origin, effects),
+            Operation::RaiseFeatureLevel { level, members } => {
+                self.raise_feature_level(level, &members, actor, effects)
+            }
+            Operation::CorrectTime { to, corrections } => {
+                self.correct_time(to, corrections, &origin, effects)
+            }
             Operation::Access(operation) => self.access_op(operation, &origin, effects),
             Operation::Permit { call, target, .. } => self.audit_permit(call, target, &origin),
         }

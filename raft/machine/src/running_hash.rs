@@ -1,7 +1,9 @@
-//! The running hash: 32 bytes that summarize the log and the results that this replica computed from it.
+//! The running hash: 32 bytes that summarize the log and the results that this replica computed
+//! from it.
 //!
-//! It covers the bytes of each entry and the result of each command in it: accepted, or rejected with some code. Two replicas with the same
-//! hash at an entry have read the same log and computed the same results. The nodes compare their hashes continuously.
+//! It covers the bytes of each entry and the result of each command in it: accepted, or rejected
+//! with some code. Two replicas with the same hash at an entry have read the same log and computed
+//! the same results. The nodes compare their hashes continuously.
 //!
 //! | bytes | content |
 //! |---|---|
@@ -16,9 +18,13 @@ use labkeeper_model::ErrorCode;
 use sha2::{Digest as _, Sha256};
 
 impl Machine {
-    /// Adds the entry that was just applied, and the results of its commands, to the running hash. Does nothing at feature level 1, whose
-    /// snapshots have no field for the hash.
-    pub fn update_running_hash(&mut self, entry: &[u8], refusals: impl IntoIterator<Item = Option<ErrorCode>>) {
+    /// Adds the entry that was just applied, and the results of its commands, to the running hash.
+    /// Does nothing at feature level 1, whose snapshots have no field for the hash.
+    pub fn update_running_hash(
+        &mut self,
+        entry: &[u8],
+        refusals: impl IntoIterator<Item = Option<ErrorCode>>,
+    ) {
         if self.feature_level < FeatureLevel::Two {
             return;
         }

@@ -1,7 +1,9 @@
-//! The run journals of Python programs: the current or last run of each program, with its steps. The program interprets the steps.
+//! The run journals of Python programs: the current or last run of each program, with its steps.
+//! The program interprets the steps.
 //!
-//! A journal has one writer. A process becomes the writer by increasing the stored attempt by one, which is a compare-and-set. A delayed
-//! request of an earlier process is therefore rejected. A step only moves forward, so a repeated or delayed append changes nothing.
+//! A journal has one writer. A process becomes the writer by increasing the stored attempt by one,
+//! which is a compare-and-set. A delayed request of an earlier process is therefore rejected. A
+//! step only moves forward, so a repeated or delayed append changes nothing.
 
 use crate::cluster::time_correction::TimeStep;
 use crate::reply::{Effect, Rejection, Reply};
@@ -13,17 +15,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of steps in a run. It is enough for a sweep of 10,000 points with five steps each.
+/// Maximum number of steps in a run. It is enough for a sweep of 10,000 points with five steps
+/// each.
 pub const RUN_STEPS_MAX: usize = 50_000;
-/// Maximum size of a run's steps. A typical step takes 300 to 500 bytes, so this limit is a little above that of the steps.
+/// Maximum size of a run's steps. A typical step takes 300 to 500 bytes, so this limit is a little
+/// above that of the steps.
 pub const RUN_BYTES_MAX: usize = 24 << 20;
-/// Maximum size of the steps of all runs. It keeps the journals near the size of a full command table.
+/// Maximum size of the steps of all runs. It keeps the journals near the size of a full command
+/// table.
 pub const ALL_RUNS_BYTES_MAX: usize = 4 * RUN_BYTES_MAX;
 /// The memory that a step takes in addition to its texts.
 const STEP_OVERHEAD_BYTES: usize = 200;
 /// Maximum length of a result or a traceback. It fits 800 numbers, or 100 stack frames.
 const RESULT_LEN_MAX: usize = 16 << 10;
-/// Maximum length of the name of a step or of the code. It is twice the length of a text tag, which shows the current step.
+/// Maximum length of the name of a step or of the code. It is twice the length of a text tag, which
+/// shows the current step.
 const NAME_LEN_MAX: usize = 500;
 /// Maximum length of an id, a kind or a state. It fits several UUIDs.
 const ID_LEN_MAX: usize = 128;
@@ -31,7 +37,8 @@ const ID_LEN_MAX: usize = 128;
 /// The runs, by the name of the program's device.
 pub type Runs = BTreeMap<Name, Run>;
 
-/// One step of a run. `RunStep` in `run.proto` describes the fields. The state machine sets the three times.
+/// One step of a run. `RunStep` in `run.proto` describes the fields. The state machine sets the
+/// three times.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RunStep {
     pub number: u32,
@@ -51,7 +58,12 @@ impl RunStep {
     /// Returns the size that counts towards the limits.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        STEP_OVERHEAD_BYTES + self.kind.len() + self.name.len() + self.state.len() + self.result.len() + self.replay.len()
+        STEP_OVERHEAD_BYTES
+            + self.kind.len()
+            + self.name.len()
+            + self.state.len()
+            + self.result.len()
+            + self.replay.len()
     }
 
     fn has_ended(&self) -> bool {
@@ -82,21 +94,29 @@ pub struct Run {
     pub steps: Vec<Arc<RunStep>>,
     /// The sum of [`RunStep::bytes`].
     pub bytes: usize,
-    /// Whether a step did not fit. All later steps are then ignored, so that the journal has no gaps. It is also set for
-    /// a finished run whose steps were dropped.
+    /// Whether a step did not fit. All later steps are then ignored, so that the journal has no
+    /// gaps. It is also set for a finished run whose steps were dropped.
     pub is_full: bool,
     pub end: Option<RunEnd>,
 }
 
 impl Run {
-    /// Stores a step, unless the stored one is at least as advanced. The steps may then take up to `bytes_max`.
+    /// Stores a step, unless the stored one is at least as advanced. The steps may then take up to
+    /// `bytes_max`.
     fn store(&mut self, mut step: RunStep, now: Timestamp, bytes_max: usize) {
         let index = step.number as usize;
         let stored = self.steps.get(index);
-        if self.is_full || stored.is_some_and(|stored| (stored.repeats, stored.has_ended()) >= (step.repeats, step.has_ended())) {
+        if self.is_full
+            || stored.is_some_and(|stored| {
+                (stored.repeats, stored.has_ended()) >= (step.repeats, step.has_ended())
+            })
+        {
             return;
         }
-        let bytes = self.bytes.saturating_sub(stored.map_or(0, |stored| stored.bytes())).saturating_add(step.bytes());
+        let bytes = self
+            .bytes
+            .saturating_sub(stored.map_or(0, |stored| stored.bytes()))
+            .saturating_add(step.bytes());
         if index >= RUN_STEPS_MAX || bytes > bytes_max {
             self.is_full = true;
             return;
@@ -105,7 +125,9 @@ impl Run {
         step.ended = step.has_ended().then_some(now);
         step.deadline = match stored {
             Some(stored) if stored.repeats == step.repeats => stored.deadline,
-            _ => step.wait_ms.map(|wait_ms| now.saturating_add(Duration::from_millis(wait_ms))),
+            _ => step
+                .wait_ms
+                .map(|wait_ms| now.saturating_add(Duration::from_millis(wait_ms))),
         };
         self.bytes = bytes;
         match self.steps.get_mut(index) {
@@ -114,18 +136,30 @@ impl Run {
         }
     }
 
-    /// Gives each wait the time that it had left at `stopped`. A running process sees the extension in `wait_ms`, and needs no site time.
+    /// Gives each wait the time that it had left at `stopped`. A running process sees the extension
+    /// in `wait_ms`, and needs no site time.
     pub(crate) fn extend_waits(&mut self, stopped: Timestamp, now: Timestamp) {
-        for step in self.steps.iter_mut().filter(|step| !step.has_ended()).map(Arc::make_mut) {
-            let (Some(deadline), Some(wait_ms)) = (&mut step.deadline, &mut step.wait_ms) else { continue };
-            let left = deadline.saturating_since(stopped).min(Duration::from_millis(*wait_ms));
+        for step in self
+            .steps
+            .iter_mut()
+            .filter(|step| !step.has_ended())
+            .map(Arc::make_mut)
+        {
+            let (Some(deadline), Some(wait_ms)) = (&mut step.deadline, &mut step.wait_ms) else {
+                continue;
+            };
+            let left = deadline
+                .saturating_since(stopped)
+                .min(Duration::from_millis(*wait_ms));
             let extension = now.saturating_add(left).saturating_since(*deadline);
             *deadline = deadline.saturating_add(extension);
-            *wait_ms = wait_ms.saturating_add(u64::try_from(extension.as_millis()).unwrap_or(u64::MAX));
+            *wait_ms =
+                wait_ms.saturating_add(u64::try_from(extension.as_millis()).unwrap_or(u64::MAX));
         }
     }
 
-    /// Keeps the time that is left of each wait when the site time is corrected. The steps' other times stay unchanged.
+    /// Keeps the time that is left of each wait when the site time is corrected. The steps' other
+    /// times stay unchanged.
     pub(crate) fn correct_times(&mut self, correction: TimeStep) {
         for step in self.steps.iter_mut().filter(|step| !step.has_ended()) {
             if let Some(deadline) = &mut Arc::make_mut(step).deadline {
@@ -171,7 +205,10 @@ impl RunAppend {
 }
 
 pub(crate) fn is_program(site: &SiteSpec, device: &Name) -> bool {
-    site.devices.get(device).and_then(|device| device.python.as_ref()).is_some_and(|python| python.link == PythonLink::None)
+    site.devices
+        .get(device)
+        .and_then(|device| device.python.as_ref())
+        .is_some_and(|python| python.link == PythonLink::None)
 }
 
 impl Machine {
@@ -181,41 +218,82 @@ impl Machine {
         self.runs.get(device)
     }
 
-    pub(crate) fn append_run(&mut self, append: RunAppend, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn append_run(
+        &mut self,
+        append: RunAppend,
+        actor: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         append.check()?;
         if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(runs_need_level_3)));
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(runs_need_level_3),
+            ));
         }
         if !is_program(&self.site, &append.device) {
-            return Err(Rejection::new(ErrorCode::UnknownScope, msg!(not_a_program, append.device)));
+            return Err(Rejection::new(
+                ErrorCode::UnknownScope,
+                msg!(not_a_program, append.device),
+            ));
         }
         let stored_attempt = self.runs.get(&append.device).map_or(0, |run| run.attempt);
-        let same_run = self.runs.get(&append.device).filter(|run| run.id == append.run);
-        let is_writer = same_run.is_some_and(|run| run.attempt == append.attempt && run.writer == append.writer);
+        let same_run = self
+            .runs
+            .get(&append.device)
+            .filter(|run| run.id == append.run);
+        let is_writer = same_run
+            .is_some_and(|run| run.attempt == append.attempt && run.writer == append.writer);
         if !is_writer && stored_attempt.checked_add(1) != Some(append.attempt) {
             let message = msg!(stale_run_writer, append.device, stored_attempt);
             return Err(Rejection::new(ErrorCode::StaleRunWriter, message));
         }
         let (next, is_full) = same_run.map_or((0, false), |run| (run.steps.len(), run.is_full));
-        if let Some(step) = append.step.as_ref().filter(|step| !is_full && step.number as usize > next) {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(step_out_of_order, step.number, next)));
+        if let Some(step) = append
+            .step
+            .as_ref()
+            .filter(|step| !is_full && step.number as usize > next)
+        {
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(step_out_of_order, step.number, next),
+            ));
         }
         if same_run.is_none() {
             self.check_new_journal(&append.device, &append.run)?;
         }
-        let RunAppend { device, run: id, attempt, writer, code, step, end } = append;
+        let RunAppend {
+            device,
+            run: id,
+            attempt,
+            writer,
+            code,
+            step,
+            end,
+        } = append;
         let now = self.time;
         let stored = self.runs.remove(&device).filter(|run| run.id == id);
         let is_new = stored.is_none();
-        let mut run = Run { attempt, writer, ..stored.unwrap_or_else(|| Run { id, code, started: now, ..Run::default() }) };
+        let mut run = Run {
+            attempt,
+            writer,
+            ..stored.unwrap_or_else(|| Run {
+                id,
+                code,
+                started: now,
+                ..Run::default()
+            })
+        };
         let was_open = run.end.is_none();
         if was_open {
             if let Some(step) = &step
                 && !run.is_full
                 && self.feature_level >= FeatureLevel::Four
             {
-                self.drop_finished_journals(run.bytes.saturating_add(step.bytes()).min(RUN_BYTES_MAX));
+                self.drop_finished_journals(
+                    run.bytes.saturating_add(step.bytes()).min(RUN_BYTES_MAX),
+                );
             }
             let other_bytes: usize = self.runs.values().map(|other| other.bytes).sum();
             let bytes_max = RUN_BYTES_MAX.min(ALL_RUNS_BYTES_MAX.saturating_sub(other_bytes));
@@ -236,21 +314,41 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Drops the steps of finished runs, oldest first, until `needed_bytes` are free. Each run keeps its outcome and its attempt.
+    /// Drops the steps of finished runs, oldest first, until `needed_bytes` are free. Each run
+    /// keeps its outcome and its attempt.
     fn drop_finished_journals(&mut self, needed_bytes: usize) {
-        while self.runs.values().map(|run| run.bytes).sum::<usize>().saturating_add(needed_bytes) > ALL_RUNS_BYTES_MAX {
-            let finished = self.runs.values_mut().filter(|run| run.end.is_some() && run.bytes > 0);
-            let Some(oldest) = finished.min_by_key(|run| run.end.as_ref().map(|end| end.time)) else { return };
+        while self
+            .runs
+            .values()
+            .map(|run| run.bytes)
+            .sum::<usize>()
+            .saturating_add(needed_bytes)
+            > ALL_RUNS_BYTES_MAX
+        {
+            let finished = self
+                .runs
+                .values_mut()
+                .filter(|run| run.end.is_some() && run.bytes > 0);
+            let Some(oldest) = finished.min_by_key(|run| run.end.as_ref().map(|end| end.time))
+            else {
+                return;
+            };
             oldest.steps = Vec::new();
             oldest.bytes = 0;
             oldest.is_full = true;
         }
     }
 
-    /// Fails the unfinished runs after a restore. The lost cluster may have executed steps that their journals do not have.
+    /// Fails the unfinished runs after a restore. The lost cluster may have executed steps that
+    /// their journals do not have.
     pub(crate) fn fail_restored_runs(&mut self) {
         let message = "the site was restored from an earlier state, so the run cannot be resumed; check its devices";
-        let end = RunEnd { state: "failed".to_owned(), message: message.to_owned(), traceback: String::new(), time: self.time };
+        let end = RunEnd {
+            state: "failed".to_owned(),
+            message: message.to_owned(),
+            traceback: String::new(),
+            time: self.time,
+        };
         for run in self.runs.values_mut().filter(|run| run.end.is_none()) {
             run.end = Some(end.clone());
         }

@@ -1,9 +1,11 @@
 //! Converts the whole state to a dump and back.
 //!
-//! The indexes of the command table are not in a dump, and are rebuilt from it. The violation log is not part of the state.
+//! The indexes of the command table are not in a dump, and are rebuilt from it. The violation log
+//! is not part of the state.
 //!
-//! A dump can be inconsistent only if a file was damaged in a way that its checksum missed, or if this crate has a bug. A node must start
-//! even then, so nothing here panics or fails. [`Machine::restore`] accepts the dump as it is, and records every inconsistency.
+//! A dump can be inconsistent only if a file was damaged in a way that its checksum missed, or if
+//! this crate has a bug. A node must start even then, so nothing here panics or fails.
+//! [`Machine::restore`] accepts the dump as it is, and records every inconsistency.
 
 use crate::audit::AuditLog;
 use crate::commands::CommandTable;
@@ -11,8 +13,9 @@ use crate::{Dump, Machine, ViolationLog};
 use std::sync::Arc;
 
 impl Machine {
-    /// Returns the whole state as plain data. Costs one or two reference counts per record. Dumping 100,000 commands, 10,000 setpoints and
-    /// the audit log takes 50 ms in an unoptimized build, so this may be called under a lock.
+    /// Returns the whole state as plain data. Costs one or two reference counts per record. Dumping
+    /// 100,000 commands, 10,000 setpoints and the audit log takes 50 ms in an unoptimized build, so
+    /// this may be called under a lock.
     #[must_use]
     pub fn dump(&self) -> Dump {
         Dump {
@@ -63,8 +66,8 @@ impl Machine {
         }
     }
 
-    /// Rebuilds the state machine from a dump. An inconsistent dump still gives a working state machine, and the inconsistencies are
-    /// recorded in [`Machine::violation_log`].
+    /// Rebuilds the state machine from a dump. An inconsistent dump still gives a working state
+    /// machine, and the inconsistencies are recorded in [`Machine::violation_log`].
     #[must_use]
     pub fn restore(dump: Dump) -> Self {
         let mut machine = Self {
@@ -113,7 +116,8 @@ impl Machine {
             running_hash: dump.running_hash,
             violation_log: ViolationLog::default(),
         };
-        machine.commands = CommandTable::from_records(dump.commands, |record| machine.command_phase(record));
+        machine.commands =
+            CommandTable::from_records(dump.commands, |record| machine.command_phase(record));
         for violation in machine.violations_when_restored() {
             machine.violation_log.record(violation);
         }

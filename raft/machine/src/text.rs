@@ -1,8 +1,9 @@
 //! Length limits and formatting for the texts that are stored in the state.
 //!
-//! Every stored text is bounded, so that 100,000 stored commands have a known maximum size. Stored texts must also be identical on every
-//! node, whichever compiler built it. The escapes of `{:?}` follow the Unicode tables of the standard library and could differ between two
-//! builds, so this module implements its own quoting.
+//! Every stored text is bounded, so that 100,000 stored commands have a known maximum size. Stored
+//! texts must also be identical on every node, whichever compiler built it. The escapes of `{:?}`
+//! follow the Unicode tables of the standard library and could differ between two builds, so this
+//! module implements its own quoting.
 
 use crate::reply::Rejection;
 use crate::{FeatureLevel, Machine};
@@ -12,12 +13,13 @@ use labkeeper_model::{ErrorCode, Message, Timestamp, Value, joined, msg};
 use std::fmt::Write;
 use std::time::Duration;
 
-/// Maximum length of an actor's name, in bytes. It is twice the maximum length of a node or user name.
+/// Maximum length of an actor's name, in bytes. It is twice the maximum length of a node or user
+/// name.
 pub const ACTOR_LEN_MAX: usize = 128;
 /// Maximum length of a reason, in bytes. It is enough for a short paragraph.
 pub const REASON_LEN_MAX: usize = 500;
-/// Maximum length of a text value, in bytes. It is four times the longest text that any tag accepts (250), so that a value that is somewhat
-/// too long gets an error that names the tag.
+/// Maximum length of a text value, in bytes. It is four times the longest text that any tag accepts
+/// (250), so that a value that is somewhat too long gets an error that names the tag.
 pub const VALUE_LEN_MAX: usize = 1_000;
 /// Maximum length of a stored error message, in bytes. A longer message is truncated.
 pub const MESSAGE_LEN_MAX: usize = 500;
@@ -29,11 +31,14 @@ pub(crate) fn check_len(label: &str, text: &str, len_max: usize) -> Result<(), R
     if text.len() <= len_max {
         return Ok(());
     }
-    Err(Rejection::new(ErrorCode::BadRequest, msg!(text_too_long, label, text.len(), len_max)))
+    Err(Rejection::new(
+        ErrorCode::BadRequest,
+        msg!(text_too_long, label, text.len(), len_max),
+    ))
 }
 
-/// Returns a message as the state stores it at a feature level, in at most `len_max` bytes. Below level 4, it is the plain sentence that the
-/// released versions store.
+/// Returns a message as the state stores it at a feature level, in at most `len_max` bytes. Below
+/// level 4, it is the plain sentence that the released versions store.
 pub(crate) fn stored(message: Message, level: FeatureLevel, len_max: usize) -> Message {
     if message.has_id() && level >= FeatureLevel::Four {
         message.with_arguments_cut_to(len_max)
@@ -43,17 +48,22 @@ pub(crate) fn stored(message: Message, level: FeatureLevel, len_max: usize) -> M
 }
 
 impl Machine {
-    /// Applies [`stored`] at the site's feature level. Every message passes through it before it enters the state.
+    /// Applies [`stored`] at the site's feature level. Every message passes through it before it
+    /// enters the state.
     pub(crate) fn stored(&self, message: impl Into<Message>, len_max: usize) -> Message {
         stored(message.into(), self.feature_level, len_max)
     }
 }
 
-/// Truncates a text to `len_max` bytes at a character boundary, and marks the truncation with an ellipsis.
+/// Truncates a text to `len_max` bytes at a character boundary, and marks the truncation with an
+/// ellipsis.
 pub(crate) fn truncate(mut text: String, len_max: usize) -> String {
     const ELLIPSIS: &str = "...";
     if text.len() > len_max {
-        let end = (0..=len_max.saturating_sub(ELLIPSIS.len())).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
+        let end = (0..=len_max.saturating_sub(ELLIPSIS.len()))
+            .rev()
+            .find(|at| text.is_char_boundary(*at))
+            .unwrap_or(0);
         text.truncate(end);
         text.push_str(ELLIPSIS);
     }
@@ -88,26 +98,41 @@ pub(crate) fn value(value: &Value) -> String {
 
 /// Formats a value of a tag for display, as its label if it has one.
 pub(crate) fn tag_value(tag: Option<&TagSpec>, raw: &Value) -> String {
-    tag.and_then(|tag| tag.labels.label(raw)).map_or_else(|| value(raw), str::to_owned)
+    tag.and_then(|tag| tag.labels.label(raw))
+        .map_or_else(|| value(raw), str::to_owned)
 }
 
 /// Appends the unit to a formatted value, unless the unit is empty.
 pub(crate) fn with_unit(text: &str, unit: &str) -> String {
-    if unit.is_empty() { text.to_owned() } else { format!("{text} {unit}") }
+    if unit.is_empty() {
+        text.to_owned()
+    } else {
+        format!("{text} {unit}")
+    }
 }
 
 /// Like [`with_unit`], for a message that ends in a value.
 pub(crate) fn message_with_unit(message: Message, unit: &str) -> Message {
-    if unit.is_empty() { message } else { joined!(message, " ", unit) }
+    if unit.is_empty() {
+        message
+    } else {
+        joined!(message, " ", unit)
+    }
 }
 
 /// Formats the UTC time of day, to the second. Meant for times within the next day.
 pub(crate) fn time_of_day(time: Timestamp) -> String {
     let seconds = time.as_millis().div_euclid(1_000).rem_euclid(86_400);
-    format!("{:02}:{:02}:{:02} UTC", seconds / 3_600, seconds / 60 % 60, seconds % 60)
+    format!(
+        "{:02}:{:02}:{:02} UTC",
+        seconds / 3_600,
+        seconds / 60 % 60,
+        seconds % 60
+    )
 }
 
-/// Formats the UTC date and time, to the second. This is Howard Hinnant's `civil_from_days`, whose years start in March.
+/// Formats the UTC date and time, to the second. This is Howard Hinnant's `civil_from_days`, whose
+/// years start in March.
 pub(crate) fn date_and_time(time: Timestamp) -> String {
     let days = time.as_millis().div_euclid(86_400_000) + 719_468;
     let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
@@ -115,7 +140,12 @@ pub(crate) fn date_and_time(time: Timestamp) -> String {
     let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
     let month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * month + 2) / 5 + 1;
-    format!("{}-{:02}-{day:02} {}", era * 400 + year + month / 10, (month + 2) % 12 + 1, time_of_day(time))
+    format!(
+        "{}-{:02}-{day:02} {}",
+        era * 400 + year + month / 10,
+        (month + 2) % 12 + 1,
+        time_of_day(time)
+    )
 }
 
 /// Formats a duration in the largest unit that needs no fraction: `2s`, `250ms`, `10us`, `7ns`.
@@ -148,7 +178,12 @@ mod tests {
 
     #[test]
     fn time_of_day_wraps_at_midnight() {
-        let cases = [(0, "00:00:00 UTC"), (86_399_999, "23:59:59 UTC"), (86_400_000, "00:00:00 UTC"), (-1, "23:59:59 UTC")];
+        let cases = [
+            (0, "00:00:00 UTC"),
+            (86_399_999, "23:59:59 UTC"),
+            (86_400_000, "00:00:00 UTC"),
+            (-1, "23:59:59 UTC"),
+        ];
         for (millis, text) in cases {
             assert_eq!(time_of_day(Timestamp::from_millis(millis)), text);
         }
@@ -157,7 +192,11 @@ mod tests {
 
     #[test]
     fn dates_follow_leap_years() {
-        let cases = [(-1, "1969-12-31 23:59:59 UTC"), (951_782_400, "2000-02-29 00:00:00 UTC"), (4_107_542_400, "2100-03-01 00:00:00 UTC")];
+        let cases = [
+            (-1, "1969-12-31 23:59:59 UTC"),
+            (951_782_400, "2000-02-29 00:00:00 UTC"),
+            (4_107_542_400, "2100-03-01 00:00:00 UTC"),
+        ];
         for (seconds, text) in cases {
             assert_eq!(date_and_time(Timestamp::from_millis(seconds * 1_000)), text);
         }
@@ -165,10 +204,20 @@ mod tests {
 
     #[test]
     fn durations_have_no_fractions() {
-        let cases = [(0, "0s"), (7, "7ns"), (10_000, "10us"), (250_000_000, "250ms"), (1_500_000_000, "1500ms"), (2_000_000_000, "2s")];
+        let cases = [
+            (0, "0s"),
+            (7, "7ns"),
+            (10_000, "10us"),
+            (250_000_000, "250ms"),
+            (1_500_000_000, "1500ms"),
+            (2_000_000_000, "2s"),
+        ];
         for (nanos, text) in cases {
             assert_eq!(duration(Duration::from_nanos(nanos)), text);
         }
-        assert_eq!(duration(Duration::MAX), format!("{}ns", Duration::MAX.as_nanos()));
+        assert_eq!(
+            duration(Duration::MAX),
+            format!("{}ns", Duration::MAX.as_nanos())
+        );
     }
 }

@@ -4,8 +4,9 @@
 //!   an entry stores a deadline --> the leader sees it pass --> FireTimers, replicated --> each part of the state fires its timers
 //! ```
 //!
-//! The log entry determines which timers fire, and the leader's clock does not. A new leader cannot miss a deadline, because the deadline
-//! is in the state. It cannot repeat one, because firing removes the deadline from the state. Firing early or twice does nothing.
+//! The log entry determines which timers fire, and the leader's clock does not. A new leader cannot
+//! miss a deadline, because the deadline is in the state. It cannot repeat one, because firing
+//! removes the deadline from the state. Firing early or twice does nothing.
 
 use crate::Machine;
 use crate::reply::{Effect, Reply};
@@ -15,8 +16,17 @@ impl Machine {
     /// Returns when [`crate::LogCommand::FireTimers`] is due; `None` if no timer is set.
     #[must_use]
     pub fn next_timer(&self) -> Option<Timestamp> {
-        let parts = [self.alarms.next_timer(), self.control_locks.next_timer(), self.interlocks.next_timer(), self.access.next_timer()];
-        parts.into_iter().chain([self.run_records.next_timer()]).flatten().min()
+        let parts = [
+            self.alarms.next_timer(),
+            self.control_locks.next_timer(),
+            self.interlocks.next_timer(),
+            self.access.next_timer(),
+        ];
+        parts
+            .into_iter()
+            .chain([self.run_records.next_timer()])
+            .flatten()
+            .min()
     }
 
     pub(crate) fn fire_timers(&mut self, effects: &mut Vec<Effect>) -> Reply {

@@ -1,7 +1,8 @@
 //! Stores the parts of large commands until their last part is committed (ADR 0065).
 //!
-//! The state machine does not interpret the bytes. Its caller joins the parts, and applies the command in place of the last part. An upload
-//! is named by the hash of its bytes, so a retry at any node continues it.
+//! The state machine does not interpret the bytes. Its caller joins the parts, and applies the
+//! command in place of the last part. An upload is named by the hash of its bytes, so a retry at
+//! any node continues it.
 
 use crate::chain::Hash;
 use crate::{FeatureLevel, Machine, Rejection, Reply};
@@ -10,7 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of unfinished uploads. It allows one for each program and operator of a large site.
+/// Maximum number of unfinished uploads. It allows one for each program and operator of a large
+/// site.
 const UPLOADS_MAX: usize = 256;
 /// Maximum size of all stored parts. It fits two of the largest commands.
 const BYTES_MAX: u64 = 64 << 20;
@@ -55,7 +57,10 @@ impl Machine {
     /// Returns the stored parts of an upload.
     #[must_use]
     pub fn uploaded_parts(&self, id: &Hash) -> Vec<Arc<[u8]>> {
-        self.uploads.get(id).map(|upload| upload.parts.clone()).unwrap_or_default()
+        self.uploads
+            .get(id)
+            .map(|upload| upload.parts.clone())
+            .unwrap_or_default()
     }
 
     /// Returns the offset of the next part of an upload.
@@ -72,7 +77,10 @@ impl Machine {
     /// Stores a part once. A last part arrives here only if it could not be joined with the others.
     pub(crate) fn store_part(&mut self, part: CommandPart) -> Result<Reply, Rejection> {
         if self.feature_level < FeatureLevel::Four {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(uploads_need_level_4)));
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(uploads_need_level_4),
+            ));
         }
         let stored = self.uploaded_bytes(&part.id);
         if part.is_last || part.offset > stored {
@@ -81,9 +89,16 @@ impl Machine {
         if part.offset < stored || part.data.is_empty() {
             return Ok(Reply::Done);
         }
-        let total = self.uploads.values().map(Upload::bytes).fold(part.data.len() as u64, u64::saturating_add);
+        let total = self
+            .uploads
+            .values()
+            .map(Upload::bytes)
+            .fold(part.data.len() as u64, u64::saturating_add);
         if total > BYTES_MAX || (stored == 0 && self.uploads.len() >= UPLOADS_MAX) {
-            return Err(Rejection::new(ErrorCode::Overloaded, msg!(too_many_uploads)));
+            return Err(Rejection::new(
+                ErrorCode::Overloaded,
+                msg!(too_many_uploads),
+            ));
         }
         let upload = self.uploads.entry(part.id).or_default();
         upload.parts.push(part.data);
@@ -91,10 +106,12 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Removes abandoned uploads. A large time correction in either direction removes all, and their senders start again.
+    /// Removes abandoned uploads. A large time correction in either direction removes all, and
+    /// their senders start again.
     pub(crate) fn evict_uploads(&mut self) {
         let now = self.time;
-        self.uploads.retain(|_, upload| Duration::from_nanos(now.0.abs_diff(upload.updated.0)) < IDLE_MAX);
+        self.uploads
+            .retain(|_, upload| Duration::from_nanos(now.0.abs_diff(upload.updated.0)) < IDLE_MAX);
     }
 }
 
@@ -103,21 +120,37 @@ mod tests {
     use super::*;
 
     fn part(id: u8, offset: u64) -> CommandPart {
-        CommandPart { id: [id; 32], offset, data: vec![7_u8; 10].into(), is_last: false }
+        CommandPart {
+            id: [id; 32],
+            offset,
+            data: vec![7_u8; 10].into(),
+            is_last: false,
+        }
     }
 
     #[test]
     fn parts_are_stored_once_and_in_order() {
         let mut machine = Machine::new();
-        assert_eq!(machine.store_part(part(1, 0)).map_err(|rejection| rejection.code), Err(ErrorCode::LevelNeeded));
+        assert_eq!(
+            machine
+                .store_part(part(1, 0))
+                .map_err(|rejection| rejection.code),
+            Err(ErrorCode::LevelNeeded)
+        );
         machine.feature_level = FeatureLevel::Four;
         let accepted = [10, 0, 0, 20, 10].map(|offset| machine.store_part(part(1, offset)).is_ok());
-        assert_eq!((accepted, machine.uploaded_bytes(&[1; 32])), ([false, true, true, false, true], 20));
+        assert_eq!(
+            (accepted, machine.uploaded_bytes(&[1; 32])),
+            ([false, true, true, false, true], 20)
+        );
     }
 
     #[test]
     fn uploads_are_limited_and_abandoned_ones_expire() {
-        let mut machine = Machine { feature_level: FeatureLevel::Four, ..Machine::new() };
+        let mut machine = Machine {
+            feature_level: FeatureLevel::Four,
+            ..Machine::new()
+        };
         assert!((0..=u8::MAX).all(|id| machine.store_part(part(id, 0)).is_ok()));
         let mut another = part(0, 0);
         another.id[0] = 1;

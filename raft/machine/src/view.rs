@@ -5,7 +5,9 @@ use crate::invariant::ViolationLog;
 use crate::log_command::NodeInfo;
 use crate::ownership::NodeLoads;
 use crate::ownership::placement::{Placement, candidates};
-use crate::state::{AuditEntry, Drift, Hold, Ownership, Quarantine, Session, Setpoint, TagCommand, TakeoverRecord};
+use crate::state::{
+    AuditEntry, Drift, Hold, Ownership, Quarantine, Session, Setpoint, TagCommand, TakeoverRecord,
+};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{CommandId, Epoch, LogIndex, Name, NodeId, SessionId, TagPath, Timestamp};
 use std::collections::BTreeMap;
@@ -18,7 +20,8 @@ impl Machine {
         self.applied
     }
 
-    /// Returns the site time: the latest timestamp of any entry, unless a correction has set it back.
+    /// Returns the site time: the latest timestamp of any entry, unless a correction has set it
+    /// back.
     #[must_use]
     pub fn time(&self) -> Timestamp {
         self.time
@@ -51,26 +54,46 @@ impl Machine {
     /// Returns a node's name, or a text with its id if the node is unknown or was removed.
     #[must_use]
     pub fn node_name(&self, id: NodeId) -> String {
-        self.nodes.get(&id).map_or_else(|| format!("node {id}"), |node| node.name.to_string())
+        self.nodes
+            .get(&id)
+            .map_or_else(|| format!("node {id}"), |node| node.name.to_string())
     }
 
     #[must_use]
     pub fn node_by_name(&self, name: &str) -> Option<(NodeId, &NodeInfo)> {
-        self.nodes.iter().find(|(_, node)| node.name.as_str() == name).map(|(id, node)| (*id, node))
+        self.nodes
+            .iter()
+            .find(|(_, node)| node.name.as_str() == name)
+            .map(|(id, node)| (*id, node))
     }
 
-    /// Returns the ownership of a segment. A removed segment keeps its owner until the owner has released it, and keeps its epoch forever.
-    /// An assignment without a session is shown as unowned.
+    /// Returns the ownership of a segment. A removed segment keeps its owner until the owner has
+    /// released it, and keeps its epoch forever. An assignment without a session is shown as
+    /// unowned.
     #[must_use]
     pub fn ownership(&self, segment: &str) -> Ownership {
         let stored = self.stored_ownership(segment);
-        if stored.session == SessionId(0) { Ownership { owner: None, ..stored } } else { stored }
+        if stored.session == SessionId(0) {
+            Ownership {
+                owner: None,
+                ..stored
+            }
+        } else {
+            stored
+        }
     }
 
-    /// Returns whether a node owns a configured segment under this session and this epoch. To control the devices, the node also needs a
-    /// valid lease, which it can check only with its own clock.
+    /// Returns whether a node owns a configured segment under this session and this epoch. To
+    /// control the devices, the node also needs a valid lease, which it can check only with its own
+    /// clock.
     #[must_use]
-    pub fn owns_segment(&self, node: NodeId, session: SessionId, segment: &str, epoch: Epoch) -> bool {
+    pub fn owns_segment(
+        &self,
+        node: NodeId,
+        session: SessionId,
+        segment: &str,
+        epoch: Epoch,
+    ) -> bool {
         let ownership = self.stored_ownership(segment);
         session != SessionId(0)
             && (ownership.owner, ownership.session, ownership.epoch) == (Some(node), session, epoch)
@@ -78,21 +101,31 @@ impl Machine {
             && self.has_segment(segment)
     }
 
-    /// Returns the segments that a node owns and should release, with their epochs. Each has a planned successor or was removed from the
-    /// site.
+    /// Returns the segments that a node owns and should release, with their epochs. Each has a
+    /// planned successor or was removed from the site.
     #[must_use]
     pub fn segments_to_release(&self, node: NodeId) -> Vec<(String, Epoch)> {
-        let owned = self.ownerships.iter().filter(|(_, ownership)| ownership.owner == Some(node) && ownership.session != SessionId(0));
-        let to_release = owned.filter(|(segment, ownership)| ownership.successor.is_some() || !self.has_segment(segment));
-        to_release.map(|(segment, ownership)| (segment.clone(), ownership.epoch)).collect()
+        let owned = self.ownerships.iter().filter(|(_, ownership)| {
+            ownership.owner == Some(node) && ownership.session != SessionId(0)
+        });
+        let to_release = owned.filter(|(segment, ownership)| {
+            ownership.successor.is_some() || !self.has_segment(segment)
+        });
+        to_release
+            .map(|(segment, ownership)| (segment.clone(), ownership.epoch))
+            .collect()
     }
 
     /// Returns the ownership of each configured segment, ordered by segment name.
     pub fn ownerships(&self) -> impl Iterator<Item = (&str, Ownership)> {
-        self.site.segments.keys().map(|segment| (segment.as_str(), self.ownership(segment.as_str())))
+        self.site
+            .segments
+            .keys()
+            .map(|segment| (segment.as_str(), self.ownership(segment.as_str())))
     }
 
-    /// Returns the newest session of each node. The session of a removed node is included only while it is alive.
+    /// Returns the newest session of each node. The session of a removed node is included only
+    /// while it is alive.
     #[must_use]
     pub fn sessions(&self) -> &BTreeMap<NodeId, Session> {
         &self.sessions
@@ -122,14 +155,22 @@ impl Machine {
         let summary = match (ownership.owner, decision.choice, decision.cause) {
             (None, None, _) => format!("no node can own {segment}"),
             (None, Some(_), _) => format!("{segment} has no owner and goes to {choice}"),
-            (Some(owner), _, Some(cause)) => format!("{segment} goes from {} to {choice}: {cause}", self.node_name(owner)),
+            (Some(owner), _, Some(cause)) => format!(
+                "{segment} goes from {} to {choice}: {cause}",
+                self.node_name(owner)
+            ),
             (Some(_), ..) => format!("{segment} stays with {choice}"),
         };
-        Some(Placement { choice: decision.choice, candidates, summary })
+        Some(Placement {
+            choice: decision.choice,
+            candidates,
+            summary,
+        })
     }
 
-    /// Returns when [`crate::LogCommand::PlaceSegments`] is due, which is when the passing of time alone changes a placement. Returns
-    /// `None` if there is no such time. Visits every segment and every node.
+    /// Returns when [`crate::LogCommand::PlaceSegments`] is due, which is when the passing of time
+    /// alone changes a placement. Returns `None` if there is no such time. Visits every segment and
+    /// every node.
     #[must_use]
     pub fn next_placement_review(&self) -> Option<Timestamp> {
         if self.is_sessionless() {
@@ -140,7 +181,11 @@ impl Machine {
             let ownership = self.stored_ownership(segment.as_str());
             let decision = self.placement_decision(segment, ownership, &loads);
             let is_settled = decision.choice == ownership.successor.or(ownership.owner);
-            if is_settled { decision.due } else { Some(self.time) }
+            if is_settled {
+                decision.due
+            } else {
+                Some(self.time)
+            }
         });
         due.min()
     }
@@ -150,7 +195,8 @@ impl Machine {
         self.takeovers.iter()
     }
 
-    /// Returns a tag's write hold, if it has one. A held tag accepts no setpoints and must not be written.
+    /// Returns a tag's write hold, if it has one. A held tag accepts no setpoints and must not be
+    /// written.
     #[must_use]
     pub fn hold(&self, tag: &TagPath) -> Option<&Hold> {
         self.holds.get(tag)
@@ -200,8 +246,9 @@ impl Machine {
         self.commands.get(id)
     }
 
-    /// Returns every stored tag command, newest first by log index. The commands of one entry are ordered by descending id, which for
-    /// version 7 UUIDs is also newest first. It unpacks each command that it returns, so stop early.
+    /// Returns every stored tag command, newest first by log index. The commands of one entry are
+    /// ordered by descending id, which for version 7 UUIDs is also newest first. It unpacks each
+    /// command that it returns, so stop early.
     pub fn recent_commands(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
         self.commands.newest_first()
     }
@@ -211,26 +258,40 @@ impl Machine {
         self.commands.newest_actions_first()
     }
 
-    /// Returns the commands for which a segment's owner has work left, in log order (within one entry, by id). These are in `committed`, in
-    /// `dispatched`, or in `written` if the tag has a verification. Each tag has at most one such setpoint command, but may have several
-    /// actions.
-    pub fn outstanding<'a>(&'a self, segment: &str) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
+    /// Returns the commands for which a segment's owner has work left, in log order (within one
+    /// entry, by id). These are in `committed`, in `dispatched`, or in `written` if the tag has a
+    /// verification. Each tag has at most one such setpoint command, but may have several actions.
+    pub fn outstanding<'a>(
+        &'a self,
+        segment: &str,
+    ) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
         self.commands.outstanding(segment)
     }
 
     /// Like [`Self::outstanding`], for the commands with this log index or a later one.
-    pub fn outstanding_from<'a>(&'a self, segment: &str, from: LogIndex) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
+    pub fn outstanding_from<'a>(
+        &'a self,
+        segment: &str,
+        from: LogIndex,
+    ) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
         self.commands.outstanding_from(segment, from)
     }
 
-    /// Returns when [`crate::LogCommand::ExpireCommands`] is due: the earliest deadline of a command in an unowned segment. Visits the
-    /// `committed` commands in the order of their deadlines. There is at most one setpoint command for each tag, and a bounded number of
+    /// Returns when [`crate::LogCommand::ExpireCommands`] is due: the earliest deadline of a
+    /// command in an unowned segment. Visits the `committed` commands in the order of their
+    /// deadlines. There is at most one setpoint command for each tag, and a bounded number of
     /// actions for each device.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
-        let is_unowned =
-            |id: &CommandId| self.commands.get(id).is_some_and(|record| self.stored_ownership(record.tag.segment()).owner.is_none());
-        self.commands.waiting().find(|(_, id)| is_unowned(id)).map(|(deadline, _)| deadline)
+        let is_unowned = |id: &CommandId| {
+            self.commands
+                .get(id)
+                .is_some_and(|record| self.stored_ownership(record.tag.segment()).owner.is_none())
+        };
+        self.commands
+            .waiting()
+            .find(|(_, id)| is_unowned(id))
+            .map(|(deadline, _)| deadline)
     }
 
     /// Returns the audit log, oldest first.
@@ -244,8 +305,8 @@ impl Machine {
         self.audit.anchor()
     }
 
-    /// Returns the invariant violations that this replica has detected. Empty unless this crate has a bug or a restored snapshot was
-    /// inconsistent. Not replicated.
+    /// Returns the invariant violations that this replica has detected. Empty unless this crate has
+    /// a bug or a restored snapshot was inconsistent. Not replicated.
     #[must_use]
     pub fn violation_log(&self) -> &ViolationLog {
         &self.violation_log

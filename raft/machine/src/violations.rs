@@ -1,7 +1,9 @@
-//! Checks a whole state against the invariants that can be checked on a single state. Used for tests, simulations and restored snapshots.
+//! Checks a whole state against the invariants that can be checked on a single state. Used for
+//! tests, simulations and restored snapshots.
 //!
-//! The check costs O(n log n), so it never runs while an entry is applied. The invariants about transitions (time, epochs, revisions) need
-//! two states, and are checked where the transition is made.
+//! The check costs O(n log n), so it never runs while an entry is applied. The invariants about
+//! transitions (time, epochs, revisions) need two states, and are checked where the transition is
+//! made.
 
 use crate::commands::lifecycle::{is_set_by, is_valid_transition};
 use crate::commands::{COMMANDS_MAX, CommandPhase};
@@ -15,24 +17,36 @@ use labkeeper_model::{CommandState, Name, NodeId, SessionId};
 use std::collections::BTreeSet;
 
 impl Machine {
-    /// Returns every invariant violation in the current state. Empty unless this crate has a bug or the state was restored from a damaged
-    /// dump.
+    /// Returns every invariant violation in the current state. Empty unless this crate has a bug or
+    /// the state was restored from a damaged dump.
     #[must_use]
     pub fn violations(&self) -> Vec<InvariantViolation> {
         let mut checker = self.check_records();
-        let indexes_agree = self.commands.indexes_agree(|record| self.command_phase(record));
-        checker.check(indexes_agree, Invariant::IndexesAgree, || "an index of the commands is off".into());
+        let indexes_agree = self
+            .commands
+            .indexes_agree(|record| self.command_phase(record));
+        checker.check(indexes_agree, Invariant::IndexesAgree, || {
+            "an index of the commands is off".into()
+        });
         checker.violations
     }
 
-    /// Returns the violations in a state that was just restored. Skips the command indexes, which were just built from the records, and
-    /// verifies the audit chain, which came from a file.
-    pub(crate) fn violations_when_restored(&self) -> impl Iterator<Item = InvariantViolation> + use<> {
-        self.check_records().violations.into_iter().chain(self.audit_chain_violation())
+    /// Returns the violations in a state that was just restored. Skips the command indexes, which
+    /// were just built from the records, and verifies the audit chain, which came from a file.
+    pub(crate) fn violations_when_restored(
+        &self,
+    ) -> impl Iterator<Item = InvariantViolation> + use<> {
+        self.check_records()
+            .violations
+            .into_iter()
+            .chain(self.audit_chain_violation())
     }
 
     fn check_records(&self) -> StateChecker<'_> {
-        let mut checker = StateChecker { machine: self, violations: Vec::new() };
+        let mut checker = StateChecker {
+            machine: self,
+            violations: Vec::new(),
+        };
         checker.nodes();
         checker.sessions();
         checker.ownerships();
@@ -47,8 +61,8 @@ impl Machine {
         checker
     }
 
-    /// Returns where the audit hash chain breaks. This is separate from [`Machine::violations`], because hashing the audit log takes
-    /// milliseconds.
+    /// Returns where the audit hash chain breaks. This is separate from [`Machine::violations`],
+    /// because hashing the audit log takes milliseconds.
     #[must_use]
     pub fn audit_chain_violation(&self) -> Option<InvariantViolation> {
         let violation = |error: crate::chain::ChainBreak| InvariantViolation {
@@ -68,7 +82,11 @@ struct StateChecker<'a> {
 impl StateChecker<'_> {
     fn check(&mut self, holds: bool, invariant: Invariant, detail: impl FnOnce() -> String) {
         if !holds {
-            self.violations.push(InvariantViolation { invariant, detail: detail(), log_index: self.machine.applied });
+            self.violations.push(InvariantViolation {
+                invariant,
+                detail: detail(),
+                log_index: self.machine.applied,
+            });
         }
     }
 
@@ -80,89 +98,192 @@ impl StateChecker<'_> {
         self.check(unique, Invariant::NodesUnique, || format!("{nodes:?}"));
         // The first node has id 1, even if the entry that initialized the site has a smaller index.
         let last = nodes.keys().next_back().copied().unwrap_or(NodeId(0));
-        self.check(last <= NodeId(self.machine.applied.max(1)), Invariant::NodesUnique, || format!("node {last}"));
+        self.check(
+            last <= NodeId(self.machine.applied.max(1)),
+            Invariant::NodesUnique,
+            || format!("node {last}"),
+        );
     }
 
     fn sessions(&mut self) {
         let machine = self.machine;
         for (node, session) in &machine.sessions {
-            let is_consistent =
-                session.id <= machine.last_session && session.alive == session.ended.is_none() && session.id != SessionId(0);
-            self.check(is_consistent, Invariant::SessionsGrow, || format!("{session:?} of node {node}, newest {}", machine.last_session));
+            let is_consistent = session.id <= machine.last_session
+                && session.alive == session.ended.is_none()
+                && session.id != SessionId(0);
+            self.check(is_consistent, Invariant::SessionsGrow, || {
+                format!(
+                    "{session:?} of node {node}, newest {}",
+                    machine.last_session
+                )
+            });
             let is_member_or_alive = machine.nodes.contains_key(node) || session.alive;
-            self.check(is_member_or_alive, Invariant::SessionsGrow, || format!("{session:?} of node {node}, which was removed"));
+            self.check(is_member_or_alive, Invariant::SessionsGrow, || {
+                format!("{session:?} of node {node}, which was removed")
+            });
         }
-        let ids: BTreeSet<_> = machine.sessions.values().map(|session| session.id).collect();
-        self.check(ids.len() == machine.sessions.len(), Invariant::SessionsGrow, || format!("{:?}", machine.sessions));
+        let ids: BTreeSet<_> = machine
+            .sessions
+            .values()
+            .map(|session| session.id)
+            .collect();
+        self.check(
+            ids.len() == machine.sessions.len(),
+            Invariant::SessionsGrow,
+            || format!("{:?}", machine.sessions),
+        );
     }
 
     fn ownerships(&mut self) {
         let machine = self.machine;
-        for (segment, ownership) in machine.ownerships.iter().filter(|_| !machine.is_sessionless()) {
-            let session = ownership.owner.and_then(|owner| machine.sessions.get(&owner)).filter(|session| session.alive);
-            let alive = ownership.owner.is_none() || session.is_some_and(|session| session.id == ownership.session);
-            self.check(alive, Invariant::OwnerAlive, || format!("{segment}: {ownership:?} under {session:?}"));
-            let is_clean_if_unowned = ownership.owner.is_some() || (ownership.session == SessionId(0) && ownership.successor.is_none());
-            self.check(is_clean_if_unowned, Invariant::OwnerAlive, || format!("{segment}: {ownership:?}"));
-            let has_valid_successor = ownership.successor.is_none_or(|next| Some(next) != ownership.owner && self.is_usable(next, segment));
-            self.check(has_valid_successor, Invariant::SuccessorFits, || format!("{segment}: {ownership:?}"));
+        for (segment, ownership) in machine
+            .ownerships
+            .iter()
+            .filter(|_| !machine.is_sessionless())
+        {
+            let session = ownership
+                .owner
+                .and_then(|owner| machine.sessions.get(&owner))
+                .filter(|session| session.alive);
+            let alive = ownership.owner.is_none()
+                || session.is_some_and(|session| session.id == ownership.session);
+            self.check(alive, Invariant::OwnerAlive, || {
+                format!("{segment}: {ownership:?} under {session:?}")
+            });
+            let is_clean_if_unowned = ownership.owner.is_some()
+                || (ownership.session == SessionId(0) && ownership.successor.is_none());
+            self.check(is_clean_if_unowned, Invariant::OwnerAlive, || {
+                format!("{segment}: {ownership:?}")
+            });
+            let has_valid_successor = ownership
+                .successor
+                .is_none_or(|next| Some(next) != ownership.owner && self.is_usable(next, segment));
+            self.check(has_valid_successor, Invariant::SuccessorFits, || {
+                format!("{segment}: {ownership:?}")
+            });
         }
-        for segment in machine.site.segments.keys().filter(|_| !machine.is_sessionless()) {
+        for segment in machine
+            .site
+            .segments
+            .keys()
+            .filter(|_| !machine.is_sessionless())
+        {
             let unowned = machine.stored_ownership(segment.as_str()).owner.is_none();
-            let usable = machine.nodes.keys().find(|node| self.is_usable(**node, segment.as_str()));
-            self.check(!unowned || usable.is_none(), Invariant::NothingUnowned, || format!("{segment}: {usable:?} could own it"));
+            let usable = machine
+                .nodes
+                .keys()
+                .find(|node| self.is_usable(**node, segment.as_str()));
+            self.check(
+                !unowned || usable.is_none(),
+                Invariant::NothingUnowned,
+                || format!("{segment}: {usable:?} could own it"),
+            );
         }
     }
 
     fn is_usable(&self, node: NodeId, segment: &str) -> bool {
         let machine = self.machine;
-        let alive = machine.sessions.get(&node).is_some_and(|session| session.alive);
-        let info = machine.nodes.get(&node).zip(machine.site.segments.get_key_value(segment));
+        let alive = machine
+            .sessions
+            .get(&node)
+            .is_some_and(|session| session.alive);
+        let info = machine
+            .nodes
+            .get(&node)
+            .zip(machine.site.segments.get_key_value(segment));
         let has_drivers = machine.missing_driver(node, segment).is_none();
-        alive && has_drivers && !machine.draining.contains(&node) && info.is_some_and(|(info, (name, _))| reaches(info, name))
+        alive
+            && has_drivers
+            && !machine.draining.contains(&node)
+            && info.is_some_and(|(info, (name, _))| reaches(info, name))
     }
 
     fn auxiliary_records(&mut self) {
         let machine = self.machine;
-        let unconfigured = machine.holds.keys().chain(machine.drifts.keys()).find(|tag| machine.site.tag(tag).is_none());
-        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("{unconfigured:?}"));
-        let unknown = machine.quarantined.keys().find(|device| !machine.site.devices.contains_key(*device));
-        self.check(unknown.is_none(), Invariant::RecordsConfigured, || format!("{unknown:?}"));
-        let unconfigured = machine.reach_reports.keys().chain(machine.cooldowns.keys()).find(|segment| !machine.has_segment(segment));
-        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("{unconfigured:?}"));
+        let unconfigured = machine
+            .holds
+            .keys()
+            .chain(machine.drifts.keys())
+            .find(|tag| machine.site.tag(tag).is_none());
+        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
+            format!("{unconfigured:?}")
+        });
+        let unknown = machine
+            .quarantined
+            .keys()
+            .find(|device| !machine.site.devices.contains_key(*device));
+        self.check(unknown.is_none(), Invariant::RecordsConfigured, || {
+            format!("{unknown:?}")
+        });
+        let unconfigured = machine
+            .reach_reports
+            .keys()
+            .chain(machine.cooldowns.keys())
+            .find(|segment| !machine.has_segment(segment));
+        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
+            format!("{unconfigured:?}")
+        });
         let unknown_node = machine
             .reach_reports
             .values()
             .flat_map(|reports| reports.keys())
             .chain(&machine.draining)
             .find(|id| !machine.nodes.contains_key(id));
-        self.check(unknown_node.is_none(), Invariant::RecordsConfigured, || format!("node {unknown_node:?}"));
-        let unconfigured = machine.control_locks.first_unconfigured(&machine.site);
-        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("control of {unconfigured:?}"));
-        let unconfigured = machine.interlocks.first_unconfigured(&machine.site);
-        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("interlock {unconfigured:?}"));
-        let unconfigured = machine.operate.first_unconfigured(&machine.site);
-        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("ramp or selection of {unconfigured:?}"));
-        let unconfigured = machine.runs.keys().find(|device| !crate::runs::is_program(&machine.site, device));
-        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("run of {unconfigured:?}"));
-        let logbook_bytes = machine.logbook.bytes();
-        self.check(logbook_bytes <= crate::logbook::LOGBOOK_BYTES_MAX, Invariant::MemoryBounded, || {
-            format!("{logbook_bytes} bytes of notes")
+        self.check(unknown_node.is_none(), Invariant::RecordsConfigured, || {
+            format!("node {unknown_node:?}")
         });
+        let unconfigured = machine.control_locks.first_unconfigured(&machine.site);
+        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
+            format!("control of {unconfigured:?}")
+        });
+        let unconfigured = machine.interlocks.first_unconfigured(&machine.site);
+        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
+            format!("interlock {unconfigured:?}")
+        });
+        let unconfigured = machine.operate.first_unconfigured(&machine.site);
+        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
+            format!("ramp or selection of {unconfigured:?}")
+        });
+        let unconfigured = machine
+            .runs
+            .keys()
+            .find(|device| !crate::runs::is_program(&machine.site, device));
+        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
+            format!("run of {unconfigured:?}")
+        });
+        let logbook_bytes = machine.logbook.bytes();
+        self.check(
+            logbook_bytes <= crate::logbook::LOGBOOK_BYTES_MAX,
+            Invariant::MemoryBounded,
+            || format!("{logbook_bytes} bytes of notes"),
+        );
         let exceeded = machine.documents.exceeded_limit();
-        self.check(exceeded.is_none(), Invariant::MemoryBounded, || format!("documents: {exceeded:?}"));
+        self.check(exceeded.is_none(), Invariant::MemoryBounded, || {
+            format!("documents: {exceeded:?}")
+        });
         let takeovers = machine.takeovers.len();
-        self.check(takeovers <= TAKEOVERS_MAX, Invariant::MemoryBounded, || format!("{takeovers} takeovers"));
+        self.check(takeovers <= TAKEOVERS_MAX, Invariant::MemoryBounded, || {
+            format!("{takeovers} takeovers")
+        });
     }
 
     fn setpoints(&mut self) {
         for (tag, setpoint) in &self.machine.setpoints {
-            self.check(self.machine.site.tag(tag).is_some(), Invariant::SetpointConfigured, || tag.to_string());
-            let Some(record) = self.machine.commands.get(&setpoint.command_id) else { continue };
+            self.check(
+                self.machine.site.tag(tag).is_some(),
+                Invariant::SetpointConfigured,
+                || tag.to_string(),
+            );
+            let Some(record) = self.machine.commands.get(&setpoint.command_id) else {
+                continue;
+            };
             let matches_command = record.tag != *tag
                 || !is_set_by(setpoint, record)
-                || (record.accepted.as_ref(), record.state()) == (Some(&setpoint.value), setpoint.state);
-            self.check(matches_command, Invariant::SetpointFollows, || format!("{setpoint:?}, but {record:?}"));
+                || (record.accepted.as_ref(), record.state())
+                    == (Some(&setpoint.value), setpoint.state);
+            self.check(matches_command, Invariant::SetpointFollows, || {
+                format!("{setpoint:?}, but {record:?}")
+            });
         }
     }
 
@@ -170,57 +291,109 @@ impl StateChecker<'_> {
         let commands = &self.machine.commands;
         let mut outstanding = 0;
         for record in commands.iter() {
-            self.check(has_valid_steps(&record), Invariant::LifecycleForward, || format!("{record:?}"));
+            self.check(
+                has_valid_steps(&record),
+                Invariant::LifecycleForward,
+                || format!("{record:?}"),
+            );
             let phase = self.machine.command_phase(&record);
-            let unfinished = matches!(record.state(), CommandState::Committed | CommandState::Dispatched);
-            self.check(!unfinished || phase == CommandPhase::Outstanding, Invariant::OneOutstanding, || format!("{record:?}"));
+            let unfinished = matches!(
+                record.state(),
+                CommandState::Committed | CommandState::Dispatched
+            );
+            self.check(
+                !unfinished || phase == CommandPhase::Outstanding,
+                Invariant::OneOutstanding,
+                || format!("{record:?}"),
+            );
             outstanding += usize::from(phase == CommandPhase::Outstanding);
         }
         let bounded = commands.len() <= COMMANDS_MAX.max(outstanding);
-        self.check(bounded, Invariant::MemoryBounded, || format!("{} commands", commands.len()));
+        self.check(bounded, Invariant::MemoryBounded, || {
+            format!("{} commands", commands.len())
+        });
     }
 
     fn audit(&mut self) {
         let numbers: Vec<u64> = self.machine.audit().map(|entry| entry.number).collect();
-        let gapless = numbers.windows(2).all(|pair| pair[1] == pair[0].saturating_add(1));
+        let gapless = numbers
+            .windows(2)
+            .all(|pair| pair[1] == pair[0].saturating_add(1));
         self.check(gapless, Invariant::AuditGapless, || format!("{numbers:?}"));
-        self.check(numbers.len() <= AUDIT_MAX, Invariant::MemoryBounded, || format!("{} audit entries", numbers.len()));
+        self.check(numbers.len() <= AUDIT_MAX, Invariant::MemoryBounded, || {
+            format!("{} audit entries", numbers.len())
+        });
     }
 }
 
 impl StateChecker<'_> {
     fn alarms(&mut self) {
         let machine = self.machine;
-        self.check(machine.alarms.index_agrees(), Invariant::IndexesAgree, || "the deadlines of alarms are off".into());
+        self.check(
+            machine.alarms.index_agrees(),
+            Invariant::IndexesAgree,
+            || "the deadlines of alarms are off".into(),
+        );
         let numbers: Vec<u64> = machine.alarm_journal().map(|entry| entry.number).collect();
-        let gapless = numbers.windows(2).all(|pair| pair[1] == pair[0].saturating_add(1));
+        let gapless = numbers
+            .windows(2)
+            .all(|pair| pair[1] == pair[0].saturating_add(1));
         self.check(gapless, Invariant::AuditGapless, || format!("{numbers:?}"));
-        self.check(numbers.len() <= JOURNAL_MAX, Invariant::MemoryBounded, || format!("{} rows of the alarm journal", numbers.len()));
-        let unconfigured = machine.alarm_records().map(|(id, _)| id).find(|id| id.area() != "system" && !machine.is_permanent_alarm(id));
-        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("{unconfigured:?}"));
+        self.check(
+            numbers.len() <= JOURNAL_MAX,
+            Invariant::MemoryBounded,
+            || format!("{} rows of the alarm journal", numbers.len()),
+        );
+        let unconfigured = machine
+            .alarm_records()
+            .map(|(id, _)| id)
+            .find(|id| id.area() != "system" && !machine.is_permanent_alarm(id));
+        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
+            format!("{unconfigured:?}")
+        });
     }
 }
 
 impl StateChecker<'_> {
     fn keys(&mut self) {
         let keys = self.machine.keys();
-        let are_all_members = keys.awaited.iter().chain(keys.node_keys.keys()).all(|id| self.machine.nodes.contains_key(id));
-        let bounded = are_all_members && keys.invites.len() <= crate::cluster::keys::INVITES_MAX && keys.authorities.len() <= 2;
+        let are_all_members = keys
+            .awaited
+            .iter()
+            .chain(keys.node_keys.keys())
+            .all(|id| self.machine.nodes.contains_key(id));
+        let bounded = are_all_members
+            && keys.invites.len() <= crate::cluster::keys::INVITES_MAX
+            && keys.authorities.len() <= 2;
         self.check(bounded, Invariant::MemoryBounded, || format!("{keys:?}"));
     }
 
     fn notifications(&mut self) {
-        let (waiting, given_up) = (self.machine.pending_notifications().count(), self.machine.given_up_notifications().count());
+        let (waiting, given_up) = (
+            self.machine.pending_notifications().count(),
+            self.machine.given_up_notifications().count(),
+        );
         let bounded = waiting <= OUTBOX_MAX && given_up <= GIVEN_UP_MAX;
-        self.check(bounded, Invariant::MemoryBounded, || format!("{waiting} notifications wait, {given_up} were abandoned"));
-        let unconfigured =
-            self.machine.pending_notifications().map(|pending| &pending.route).find(|route| !self.machine.site.routes.contains_key(*route));
-        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || format!("a notification for {unconfigured:?}"));
+        self.check(bounded, Invariant::MemoryBounded, || {
+            format!("{waiting} notifications wait, {given_up} were abandoned")
+        });
+        let unconfigured = self
+            .machine
+            .pending_notifications()
+            .map(|pending| &pending.route)
+            .find(|route| !self.machine.site.routes.contains_key(*route));
+        self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
+            format!("a notification for {unconfigured:?}")
+        });
     }
 
     fn dedup_table(&mut self) {
         let stored = self.machine.dedup_table().len();
-        self.check(stored <= DEDUP_ENTRIES_MAX, Invariant::MemoryBounded, || format!("{stored} requests"));
+        self.check(
+            stored <= DEDUP_ENTRIES_MAX,
+            Invariant::MemoryBounded,
+            || format!("{stored} requests"),
+        );
         let found = self.machine.dedup_table().iter().count();
         self.check(found == stored, Invariant::IndexesAgree, || {
             format!("{stored} requests in order, of which {found} are known by their ids")
@@ -228,9 +401,21 @@ impl StateChecker<'_> {
     }
 }
 
-/// Returns whether a command's steps start with a valid state, make only valid transitions, and have times that never go back.
+/// Returns whether a command's steps start with a valid state, make only valid transitions, and
+/// have times that never go back.
 fn has_valid_steps(record: &TagCommand) -> bool {
-    let initial_states = [CommandState::Committed, CommandState::Rejected, CommandState::Expired];
-    let has_valid_start = record.steps.first().is_some_and(|(state, _)| initial_states.contains(state));
-    has_valid_start && record.steps.windows(2).all(|pair| is_valid_transition(pair[0].0, pair[1].0) && pair[0].1 <= pair[1].1)
+    let initial_states = [
+        CommandState::Committed,
+        CommandState::Rejected,
+        CommandState::Expired,
+    ];
+    let has_valid_start = record
+        .steps
+        .first()
+        .is_some_and(|(state, _)| initial_states.contains(state));
+    has_valid_start
+        && record
+            .steps
+            .windows(2)
+            .all(|pair| is_valid_transition(pair[0].0, pair[1].0) && pair[0].1 <= pair[1].1)
 }

@@ -3,14 +3,19 @@
 use super::CodecError;
 use super::field::{tag_outcome_from_wire, tag_outcome_to_wire};
 use super::ownership::{self, terms_from_wire, terms_to_wire};
-use super::{access, alarms, client_request, control_lock, interlocks, keys, notifications, operate, site};
+use super::{
+    access, alarms, client_request, control_lock, interlocks, keys, notifications, operate, site,
+};
 use crate::site_clock::SiteTime;
 use bytes::Bytes;
 use labkeeper_machine::{
-    ClientRequest, CommandReport, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, SetpointRequest, TakeoverReport,
+    ClientRequest, CommandReport, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin,
+    SetpointRequest, TakeoverReport,
 };
 use labkeeper_model::{Epoch, ErrorCode, Name, NodeId, Revision, SessionId, Timestamp, Value};
-use labkeeper_proto::convert::{ConvertError, command_id, command_state, name, required, tag_path, uuid, value_opt};
+use labkeeper_proto::convert::{
+    ConvertError, command_id, command_state, name, required, tag_path, uuid, value_opt,
+};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_record::Kind;
 use prost::Message as _;
@@ -20,11 +25,21 @@ use std::collections::BTreeSet;
 #[must_use]
 pub fn encode(command: &LogCommand) -> Bytes {
     if let LogCommand::Request(request) = command
-        && let Operation::ApplySite { site: spec, expected_version } = &request.operation
+        && let Operation::ApplySite {
+            site: spec,
+            expected_version,
+        } = &request.operation
     {
         let encoded = site::encode(spec, site::IN_COMMAND, |site| {
-            let operation = Operation::ApplySite { site, expected_version: *expected_version };
-            let request = ClientRequest { caller: request.caller.clone(), origin: request.origin.clone(), operation };
+            let operation = Operation::ApplySite {
+                site,
+                expected_version: *expected_version,
+            };
+            let request = ClientRequest {
+                caller: request.caller.clone(),
+                origin: request.origin.clone(),
+                operation,
+            };
             record(&LogCommand::Request(Box::new(request))).encode_to_vec()
         });
         return encoded.into();
@@ -40,11 +55,16 @@ pub fn decode(bytes: &[u8]) -> Result<LogCommand, CodecError> {
     decode_by_device(bytes).map_or_else(|| decode_whole(bytes), Ok)
 }
 
-/// Decodes a command that applies a site configuration. Returns `None` for other commands and for invalid bytes.
+/// Decodes a command that applies a site configuration. Returns `None` for other commands and for
+/// invalid bytes.
 fn decode_by_device(bytes: &[u8]) -> Option<LogCommand> {
     let (devices, rest) = site::take_devices(bytes, site::IN_COMMAND)?;
-    let LogCommand::Request(mut request) = decode_whole(&rest).ok()? else { return None };
-    let Operation::ApplySite { site, .. } = &mut request.operation else { return None };
+    let LogCommand::Request(mut request) = decode_whole(&rest).ok()? else {
+        return None;
+    };
+    let Operation::ApplySite { site, .. } = &mut request.operation else {
+        return None;
+    };
     site.devices = devices;
     Some(LogCommand::Request(request))
 }
@@ -57,12 +77,25 @@ pub(super) fn decode_whole(bytes: &[u8]) -> Result<LogCommand, CodecError> {
 /// Encodes the leader's timestamp and several encoded commands as a `v1::Batch`.
 #[must_use]
 pub fn encode_batch(time: Timestamp, commands: Vec<Bytes>) -> Bytes {
-    encode_stamped_batch(SiteTime { corrections: 0, time }, commands)
+    encode_stamped_batch(
+        SiteTime {
+            corrections: 0,
+            time,
+        },
+        commands,
+    )
 }
 
-/// Like [`encode_batch`], but also stores the number of time corrections that preceded the timestamp.
+/// Like [`encode_batch`], but also stores the number of time corrections that preceded the
+/// timestamp.
 pub(crate) fn encode_stamped_batch(stamp: SiteTime, commands: Vec<Bytes>) -> Bytes {
-    v1::Batch { time_unix_ns: stamp.time.0, commands, time_corrections: stamp.corrections }.encode_to_vec().into()
+    v1::Batch {
+        time_unix_ns: stamp.time.0,
+        commands,
+        time_corrections: stamp.corrections,
+    }
+    .encode_to_vec()
+    .into()
 }
 
 /// Decodes a `v1::Batch` into its timestamp and its encoded commands, without copying the commands.
@@ -73,45 +106,92 @@ pub fn decode_batch(bytes: Bytes) -> Result<(Timestamp, Vec<Bytes>), CodecError>
     decode_stamped_batch(bytes).map(|(stamp, commands)| (stamp.time, commands))
 }
 
-/// Like [`decode_batch`], but also returns the number of time corrections that preceded the timestamp.
+/// Like [`decode_batch`], but also returns the number of time corrections that preceded the
+/// timestamp.
 pub(crate) fn decode_stamped_batch(bytes: Bytes) -> Result<(SiteTime, Vec<Bytes>), CodecError> {
     let batch = v1::Batch::decode(bytes)?;
-    Ok((SiteTime { corrections: batch.time_corrections, time: Timestamp(batch.time_unix_ns) }, batch.commands))
+    Ok((
+        SiteTime {
+            corrections: batch.time_corrections,
+            time: Timestamp(batch.time_unix_ns),
+        },
+        batch.commands,
+    ))
 }
 
 fn record(command: &LogCommand) -> v1::CommandRecord {
-    v1::CommandRecord { kind: Some(to_wire(command)) }
+    v1::CommandRecord {
+        kind: Some(to_wire(command)),
+    }
 }
 
 fn to_wire(command: &LogCommand) -> Kind {
     match command {
         LogCommand::Request(request) => client_request::to_wire(request),
-        LogCommand::InitializeSite { site_id, node, level } => {
-            Kind::FoundSite(v1::FoundSite { site_id: site_id.to_vec(), node: Some(node_to_wire(node)), level: level_to_wire(*level) })
-        }
-        LogCommand::AdmitNode { node, level } => {
-            Kind::AdmitNode(v1::AdmitNode { node: Some(node_to_wire(node)), level: level_to_wire(*level), ticket: None })
-        }
-        LogCommand::UpdateNode { id, node } => Kind::UpdateNode(v1::UpdateNode { node_id: id.0, node: Some(node_to_wire(node)) }),
-        LogCommand::ReportCommands { node, reports } => {
-            Kind::ReportCommands(v1::ReportCommands { node_id: node.0, reports: reports.iter().map(report_to_wire).collect() })
-        }
+        LogCommand::InitializeSite {
+            site_id,
+            node,
+            level,
+        } => Kind::FoundSite(v1::FoundSite {
+            site_id: site_id.to_vec(),
+            node: Some(node_to_wire(node)),
+            level: level_to_wire(*level),
+        }),
+        LogCommand::AdmitNode { node, level } => Kind::AdmitNode(v1::AdmitNode {
+            node: Some(node_to_wire(node)),
+            level: level_to_wire(*level),
+            ticket: None,
+        }),
+        LogCommand::UpdateNode { id, node } => Kind::UpdateNode(v1::UpdateNode {
+            node_id: id.0,
+            node: Some(node_to_wire(node)),
+        }),
+        LogCommand::ReportCommands { node, reports } => Kind::ReportCommands(v1::ReportCommands {
+            node_id: node.0,
+            reports: reports.iter().map(report_to_wire).collect(),
+        }),
         LogCommand::ExpireCommands => Kind::ExpireCommands(v1::ExpireCommands {}),
-        LogCommand::OpenSession { node, after, terms } => {
-            Kind::OpenSession(v1::OpenSession { node_id: node.0, after: after.0, terms: Some(terms_to_wire(terms)) })
-        }
-        LogCommand::RenewSession { node, session, seq } => {
-            Kind::RenewSession(v1::RenewSession { node_id: node.0, session_id: session.0, seq: *seq })
-        }
+        LogCommand::OpenSession { node, after, terms } => Kind::OpenSession(v1::OpenSession {
+            node_id: node.0,
+            after: after.0,
+            terms: Some(terms_to_wire(terms)),
+        }),
+        LogCommand::RenewSession { node, session, seq } => Kind::RenewSession(v1::RenewSession {
+            node_id: node.0,
+            session_id: session.0,
+            seq: *seq,
+        }),
         LogCommand::ExpireSession { node, session, seq } => {
-            Kind::ExpireSession(v1::ExpireSession { node_id: node.0, session_id: session.0, seq: *seq })
+            Kind::ExpireSession(v1::ExpireSession {
+                node_id: node.0,
+                session_id: session.0,
+                seq: *seq,
+            })
         }
-        LogCommand::EndSession { node, session } => Kind::EndSession(v1::EndSession { node_id: node.0, session_id: session.0 }),
-        LogCommand::ReleaseSegment { node, session, segment, epoch } => {
-            Kind::ReleaseSegment(v1::ReleaseSegment { node_id: node.0, session_id: session.0, segment: segment.clone(), epoch: epoch.0 })
-        }
+        LogCommand::EndSession { node, session } => Kind::EndSession(v1::EndSession {
+            node_id: node.0,
+            session_id: session.0,
+        }),
+        LogCommand::ReleaseSegment {
+            node,
+            session,
+            segment,
+            epoch,
+        } => Kind::ReleaseSegment(v1::ReleaseSegment {
+            node_id: node.0,
+            session_id: session.0,
+            segment: segment.clone(),
+            epoch: epoch.0,
+        }),
         LogCommand::PlaceSegments => Kind::PlaceSegments(v1::PlaceSegments {}),
-        LogCommand::ReportReach { node, session, segment, epoch, reached, total } => Kind::ReportReach(v1::ReportReach {
+        LogCommand::ReportReach {
+            node,
+            session,
+            segment,
+            epoch,
+            reached,
+            total,
+        } => Kind::ReportReach(v1::ReportReach {
             node_id: node.0,
             session_id: session.0,
             segment: segment.clone(),
@@ -119,30 +199,69 @@ fn to_wire(command: &LogCommand) -> Kind {
             reached: *reached,
             of: *total,
         }),
-        LogCommand::ReportTakeover { node, segment, epoch, connected, read, enabled, devices_reached, devices } => {
+        LogCommand::ReportTakeover {
+            node,
+            segment,
+            epoch,
+            connected,
+            read,
+            enabled,
+            devices_reached,
+            devices,
+        } => {
             let connected = *connected;
             let read = *read;
             let enabled = *enabled;
             let devices_reached = *devices_reached;
             let devices = *devices;
-            let report = Some(ownership::report_to_wire(&TakeoverReport { connected, read, enabled, devices_reached, devices }));
-            Kind::ReportTakeover(v1::ReportTakeover { node_id: node.0, segment: segment.clone(), epoch: epoch.0, report })
+            let report = Some(ownership::report_to_wire(&TakeoverReport {
+                connected,
+                read,
+                enabled,
+                devices_reached,
+                devices,
+            }));
+            Kind::ReportTakeover(v1::ReportTakeover {
+                node_id: node.0,
+                segment: segment.clone(),
+                epoch: epoch.0,
+                report,
+            })
         }
-        LogCommand::ReportReconciled { node, segment, epoch, outcomes } => Kind::ReportReconciled(v1::ReportReconciled {
+        LogCommand::ReportReconciled {
+            node,
+            segment,
+            epoch,
+            outcomes,
+        } => Kind::ReportReconciled(v1::ReportReconciled {
             node_id: node.0,
             segment: segment.clone(),
             epoch: epoch.0,
             outcomes: outcomes.iter().map(tag_outcome_to_wire).collect(),
         }),
-        LogCommand::SetQuarantine { node, device, epoch, reason } => {
-            Kind::SetQuarantine(v1::SetQuarantine { node_id: node.0, device: device.to_string(), epoch: epoch.0, reason: reason.clone() })
-        }
+        LogCommand::SetQuarantine {
+            node,
+            device,
+            epoch,
+            reason,
+        } => Kind::SetQuarantine(v1::SetQuarantine {
+            node_id: node.0,
+            device: device.to_string(),
+            epoch: epoch.0,
+            reason: reason.clone(),
+        }),
         LogCommand::Access(command) => Kind::Access(access::command_to_wire(command)),
         LogCommand::Keys(command) => keys::command_to_wire(command),
-        LogCommand::ReportOutageCheck(check) => Kind::OutageCheck(super::outage::check_to_wire(check)),
+        LogCommand::ReportOutageCheck(check) => {
+            Kind::OutageCheck(super::outage::check_to_wire(check))
+        }
         LogCommand::FireTimers => Kind::FireTimers(v1::Blank {}),
         LogCommand::Part(part) => Kind::Part(super::uploads::part_to_wire(part)),
-        LogCommand::ConfirmSite { node, session, version } => Kind::ConfirmSite(ownership::confirmation_to_wire(*node, *session, *version)),
+        LogCommand::ConfirmSite {
+            node,
+            session,
+            version,
+        } => Kind::ConfirmSite(ownership::confirmation_to_wire(*node, *session, *version)),
         LogCommand::Alarm(command) => Kind::Alarm(alarms::command_to_wire(command)),
         LogCommand::Interlock(command) => Kind::Interlock(interlocks::command_to_wire(command)),
         LogCommand::Operate(command) => Kind::Operate(operate::command_to_wire(command)),
@@ -155,7 +274,11 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
         Kind::FoundSite(init) => {
             let site_id = uuid("site_id", &init.site_id)?;
             let node = node_from_wire(required("node", init.node)?)?;
-            LogCommand::InitializeSite { site_id, node, level: level_from_wire(init.level)? }
+            LogCommand::InitializeSite {
+                site_id,
+                node,
+                level: level_from_wire(init.level)?,
+            }
         }
         Kind::AdmitNode(admit) => keys::admission_from_wire(admit)?,
         Kind::Keys(record) => LogCommand::Keys(keys::command_from_wire(record)?),
@@ -172,32 +295,54 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
         Kind::CancelRestore(record) => super::restores::cancel_from_wire(record)?,
         Kind::OutageCheck(record) => super::outage::check_from_wire(record)?,
         Kind::ResolveOutage(record) => super::outage::resolve_from_wire(record)?,
-        Kind::CorrectTime(v1::CorrectTimeRecord { to_unix_ns, corrections, actor, reason }) => {
-            Operation::CorrectTime { to: Timestamp(to_unix_ns), corrections }.into_command(RequestOrigin::new(actor, reason))
+        Kind::CorrectTime(v1::CorrectTimeRecord {
+            to_unix_ns,
+            corrections,
+            actor,
+            reason,
+        }) => Operation::CorrectTime {
+            to: Timestamp(to_unix_ns),
+            corrections,
         }
+        .into_command(RequestOrigin::new(actor, reason)),
         Kind::AppendRun(request) => {
             let (append, actor) = super::runs::append_from_wire(request)?;
             Operation::AppendRun(append).into_command(RequestOrigin::new(actor, ""))
         }
         Kind::RunOp(record) => {
-            let (op, origin) = super::run_records::op_from_wire(required("run_op.kind", record.kind)?)?;
+            let (op, origin) =
+                super::run_records::op_from_wire(required("run_op.kind", record.kind)?)?;
             Operation::Run(op).into_command(origin)
         }
-        Kind::UpdateNode(update) => {
-            LogCommand::UpdateNode { id: NodeId(update.node_id), node: node_from_wire(required("node", update.node)?)? }
+        Kind::UpdateNode(update) => LogCommand::UpdateNode {
+            id: NodeId(update.node_id),
+            node: node_from_wire(required("node", update.node)?)?,
+        },
+        Kind::SetAllowedVoters(v1::AllowedVotersRecord {
+            nodes,
+            actor,
+            reason,
+        }) => Operation::SetAllowedVoters {
+            nodes: voters_from_wire(&nodes)?,
         }
-        Kind::SetAllowedVoters(v1::AllowedVotersRecord { nodes, actor, reason }) => {
-            Operation::SetAllowedVoters { nodes: voters_from_wire(&nodes)? }.into_command(RequestOrigin::new(actor, reason))
+        .into_command(RequestOrigin::new(actor, reason)),
+        Kind::RemoveNode(remove) => Operation::RemoveNode {
+            id: NodeId(remove.node_id),
         }
-        Kind::RemoveNode(remove) => Operation::RemoveNode { id: NodeId(remove.node_id) }.into_command(RequestOrigin::new(remove.actor, "")),
-        Kind::ApplySite(apply) => {
-            Operation::ApplySite { site: required("site", apply.site)?.try_into()?, expected_version: apply.expected_version }
-                .into_command(RequestOrigin::new(apply.actor, apply.reason).with_client(apply.client))
+        .into_command(RequestOrigin::new(remove.actor, "")),
+        Kind::ApplySite(apply) => Operation::ApplySite {
+            site: required("site", apply.site)?.try_into()?,
+            expected_version: apply.expected_version,
         }
+        .into_command(RequestOrigin::new(apply.actor, apply.reason).with_client(apply.client)),
         Kind::SubmitSetpoint(submit) => setpoint_from_wire(submit)?,
         Kind::ReportCommands(report) => LogCommand::ReportCommands {
             node: NodeId(report.node_id),
-            reports: report.reports.into_iter().map(report_from_wire).collect::<Result<_, _>>()?,
+            reports: report
+                .reports
+                .into_iter()
+                .map(report_from_wire)
+                .collect::<Result<_, _>>()?,
         },
         Kind::ExpireCommands(_) => LogCommand::ExpireCommands,
         Kind::OpenSession(open) => LogCommand::OpenSession {
@@ -205,21 +350,31 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
             after: SessionId(open.after),
             terms: terms_from_wire(required("terms", open.terms)?),
         },
-        Kind::RenewSession(renew) => {
-            LogCommand::RenewSession { node: NodeId(renew.node_id), session: SessionId(renew.session_id), seq: renew.seq }
-        }
-        Kind::ExpireSession(expire) => {
-            LogCommand::ExpireSession { node: NodeId(expire.node_id), session: SessionId(expire.session_id), seq: expire.seq }
-        }
-        Kind::EndSession(end) => LogCommand::EndSession { node: NodeId(end.node_id), session: SessionId(end.session_id) },
+        Kind::RenewSession(renew) => LogCommand::RenewSession {
+            node: NodeId(renew.node_id),
+            session: SessionId(renew.session_id),
+            seq: renew.seq,
+        },
+        Kind::ExpireSession(expire) => LogCommand::ExpireSession {
+            node: NodeId(expire.node_id),
+            session: SessionId(expire.session_id),
+            seq: expire.seq,
+        },
+        Kind::EndSession(end) => LogCommand::EndSession {
+            node: NodeId(end.node_id),
+            session: SessionId(end.session_id),
+        },
         Kind::ReleaseSegment(release) => LogCommand::ReleaseSegment {
             node: NodeId(release.node_id),
             session: SessionId(release.session_id),
             segment: release.segment,
             epoch: Epoch(release.epoch),
         },
-        Kind::SetDraining(drain) => Operation::SetDraining { node: NodeId(drain.node_id), draining: drain.draining }
-            .into_command(RequestOrigin::new(drain.actor, drain.reason)),
+        Kind::SetDraining(drain) => Operation::SetDraining {
+            node: NodeId(drain.node_id),
+            draining: drain.draining,
+        }
+        .into_command(RequestOrigin::new(drain.actor, drain.reason)),
         Kind::PlaceSegments(_) => LogCommand::PlaceSegments,
         Kind::ReportReach(message) => LogCommand::ReportReach {
             node: NodeId(message.node_id),
@@ -234,27 +389,35 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
             node: NodeId(message.node_id),
             segment: message.segment,
             epoch: Epoch(message.epoch),
-            outcomes: message.outcomes.into_iter().map(tag_outcome_from_wire).collect::<Result<_, _>>()?,
+            outcomes: message
+                .outcomes
+                .into_iter()
+                .map(tag_outcome_from_wire)
+                .collect::<Result<_, _>>()?,
         },
-        Kind::ReleaseHold(release) => Operation::ReleaseHold { tag: tag_path("tag", &release.tag)?, adopt: value_opt(release.adopt)? }
-            .into_command(RequestOrigin::new(release.actor, release.reason)),
+        Kind::ReleaseHold(release) => Operation::ReleaseHold {
+            tag: tag_path("tag", &release.tag)?,
+            adopt: value_opt(release.adopt)?,
+        }
+        .into_command(RequestOrigin::new(release.actor, release.reason)),
         Kind::SetQuarantine(set) => LogCommand::SetQuarantine {
             node: NodeId(set.node_id),
             device: name("device", &set.device)?,
             epoch: Epoch(set.epoch),
             reason: set.reason,
         },
-        Kind::Once(once) => {
-            client_request::idempotent_from_wire(*once).map(|(id, request)| LogCommand::Request(request).with_request_id(id))?
-        }
+        Kind::Once(once) => client_request::idempotent_from_wire(*once)
+            .map(|(id, request)| LogCommand::Request(request).with_request_id(id))?,
         Kind::By(by) => client_request::authenticated_from_wire(*by)?,
         Kind::AccessDeed(record) => access::op_from_wire(record)?,
         Kind::Access(record) => LogCommand::Access(access::command_from_wire(record)?),
         Kind::FireTimers(_) => LogCommand::FireTimers,
         Kind::Part(record) => LogCommand::Part(super::uploads::part_from_wire(record)?),
-        Kind::ConfirmSite(site) => {
-            LogCommand::ConfirmSite { node: NodeId(site.node_id), session: SessionId(site.session_id), version: site.version }
-        }
+        Kind::ConfirmSite(site) => LogCommand::ConfirmSite {
+            node: NodeId(site.node_id),
+            session: SessionId(site.session_id),
+            version: site.version,
+        },
         Kind::Alarm(record) => alarms::command_from_wire(record)?,
         Kind::Authority(record) => control_lock::command_from_wire(record)?,
         Kind::Interlock(record) => interlocks::command_from_wire(record)?,
@@ -264,22 +427,52 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
 }
 
 fn takeover_from_wire(message: v1::ReportTakeover) -> Result<LogCommand, ConvertError> {
-    let TakeoverReport { connected, read, enabled, devices_reached, devices } =
-        ownership::report_from_wire(required("report", message.report)?);
+    let TakeoverReport {
+        connected,
+        read,
+        enabled,
+        devices_reached,
+        devices,
+    } = ownership::report_from_wire(required("report", message.report)?);
     let (node, segment, epoch) = (message.node_id, message.segment, message.epoch);
-    Ok(LogCommand::ReportTakeover { node: NodeId(node), segment, epoch: Epoch(epoch), connected, read, enabled, devices_reached, devices })
+    Ok(LogCommand::ReportTakeover {
+        node: NodeId(node),
+        segment,
+        epoch: Epoch(epoch),
+        connected,
+        read,
+        enabled,
+        devices_reached,
+        devices,
+    })
 }
 
-/// Encodes a feature level. Level 1 is stored as 0, so that the bytes equal those of versions without feature levels.
+/// Encodes a feature level. Level 1 is stored as 0, so that the bytes equal those of versions
+/// without feature levels.
 pub(super) fn level_to_wire(level: FeatureLevel) -> u32 {
-    if level == FeatureLevel::One { 0 } else { level.number() }
+    if level == FeatureLevel::One {
+        0
+    } else {
+        level.number()
+    }
 }
 
 /// Decodes a feature level. 0 means level 1.
 pub(super) fn level_from_wire(number: u32) -> Result<FeatureLevel, ConvertError> {
-    let newer =
-        || ConvertError::new("level", format!("{number} is newer than {}, the newest that this version knows", FeatureLevel::NEWEST));
-    if number == 0 { Ok(FeatureLevel::One) } else { FeatureLevel::from_number(number).ok_or_else(newer) }
+    let newer = || {
+        ConvertError::new(
+            "level",
+            format!(
+                "{number} is newer than {}, the newest that this version knows",
+                FeatureLevel::NEWEST
+            ),
+        )
+    };
+    if number == 0 {
+        Ok(FeatureLevel::One)
+    } else {
+        FeatureLevel::from_number(number).ok_or_else(newer)
+    }
 }
 
 pub(super) fn node_to_wire(node: &NodeInfo) -> v1::NodeRecord {
@@ -326,7 +519,11 @@ fn report_to_wire(report: &CommandReport) -> v1::CommandReport {
         error: report.error.as_ref().map(Into::into),
         mark: report.probe_before.as_ref().map(Into::into),
         output: report.output.clone(),
-        assignments: report.assignments.iter().map(super::operate::assignment_to_wire).collect(),
+        assignments: report
+            .assignments
+            .iter()
+            .map(super::operate::assignment_to_wire)
+            .collect(),
     }
 }
 
@@ -336,10 +533,18 @@ fn report_from_wire(report: v1::CommandReport) -> Result<CommandReport, ConvertE
         epoch: Epoch(report.epoch),
         state: command_state("reports.state", report.state)?,
         time: Timestamp(report.time_unix_ns),
-        error: report.error.map(<(ErrorCode, String)>::try_from).transpose().map_err(|e| e.within("reports.error"))?,
+        error: report
+            .error
+            .map(<(ErrorCode, String)>::try_from)
+            .transpose()
+            .map_err(|e| e.within("reports.error"))?,
         probe_before: value_opt(report.mark)?,
         output: report.output,
-        assignments: report.assignments.into_iter().map(super::operate::assignment_from_wire).collect::<Result<_, _>>()?,
+        assignments: report
+            .assignments
+            .into_iter()
+            .map(super::operate::assignment_from_wire)
+            .collect::<Result<_, _>>()?,
     })
 }
 
@@ -349,7 +554,10 @@ pub(super) fn value_required(field: &str, value: Option<v1::Value>) -> Result<Va
 }
 
 pub(super) fn voters_from_wire(names: &[String]) -> Result<BTreeSet<Name>, ConvertError> {
-    names.iter().map(|text| name("allowed_voters", text)).collect()
+    names
+        .iter()
+        .map(|text| name("allowed_voters", text))
+        .collect()
 }
 
 #[cfg(test)]

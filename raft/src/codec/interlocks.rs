@@ -1,6 +1,8 @@
 //! Encodes and decodes interlock commands and state, for the log and for snapshots.
 
-use labkeeper_machine::interlocks::{Defeat, InterlockCommand, InterlockState, Interlocks, Verdict};
+use labkeeper_machine::interlocks::{
+    Defeat, InterlockCommand, InterlockState, Interlocks, Verdict,
+};
 use labkeeper_machine::{InterlockOp, LogCommand, Operation, RequestOrigin};
 use labkeeper_model::{Epoch, Name, NodeId, TagPath, Timestamp};
 use labkeeper_proto::convert::{ConvertError, name, required, tag_path};
@@ -8,60 +10,124 @@ use labkeeper_proto::v1;
 use labkeeper_proto::v1::interlock_command_record::Kind;
 
 pub(super) fn command_to_wire(command: &InterlockCommand) -> v1::InterlockCommandRecord {
-    let InterlockCommand::Report { node, segment, epoch, states, forced } = command;
+    let InterlockCommand::Report {
+        node,
+        segment,
+        epoch,
+        states,
+        forced,
+    } = command;
     let states = states.iter().map(report_to_wire).collect();
     let forced = forced.iter().map(forced_to_wire).collect();
-    let report = v1::ReportInterlocks { node_id: node.0, segment: segment.clone(), epoch: epoch.0, states, forced };
-    v1::InterlockCommandRecord { kind: Some(Kind::Report(report)) }
+    let report = v1::ReportInterlocks {
+        node_id: node.0,
+        segment: segment.clone(),
+        epoch: epoch.0,
+        states,
+        forced,
+    };
+    v1::InterlockCommandRecord {
+        kind: Some(Kind::Report(report)),
+    }
 }
 
-pub(super) fn op_to_wire(interlock: String, op: InterlockOp, actor: String, reason: String) -> v1::InterlockCommandRecord {
+pub(super) fn op_to_wire(
+    interlock: String,
+    op: InterlockOp,
+    actor: String,
+    reason: String,
+) -> v1::InterlockCommandRecord {
     let kind = match op {
-        InterlockOp::Reset => Kind::Reset(v1::ResetInterlock { interlock, actor, reason }),
-        InterlockOp::Defeat { until } => Kind::Defeat(v1::DefeatInterlock { interlock, until_unix_ns: until.0, actor, reason }),
-        InterlockOp::EndDefeat => Kind::EndDefeat(v1::EndInterlockDefeat { interlock, actor, reason }),
+        InterlockOp::Reset => Kind::Reset(v1::ResetInterlock {
+            interlock,
+            actor,
+            reason,
+        }),
+        InterlockOp::Defeat { until } => Kind::Defeat(v1::DefeatInterlock {
+            interlock,
+            until_unix_ns: until.0,
+            actor,
+            reason,
+        }),
+        InterlockOp::EndDefeat => Kind::EndDefeat(v1::EndInterlockDefeat {
+            interlock,
+            actor,
+            reason,
+        }),
     };
     v1::InterlockCommandRecord { kind: Some(kind) }
 }
 
-pub(super) fn command_from_wire(record: v1::InterlockCommandRecord) -> Result<LogCommand, ConvertError> {
+pub(super) fn command_from_wire(
+    record: v1::InterlockCommandRecord,
+) -> Result<LogCommand, ConvertError> {
     let interlock = |text: &str| name("interlock.interlock", text);
     Ok(match required("interlock.kind", record.kind)? {
         Kind::Report(report) => LogCommand::Interlock(InterlockCommand::Report {
             node: NodeId(report.node_id),
             segment: report.segment,
             epoch: Epoch(report.epoch),
-            states: report.states.into_iter().map(report_from_wire).collect::<Result<_, _>>()?,
-            forced: report.forced.iter().map(forced_from_wire).collect::<Result<_, _>>()?,
+            states: report
+                .states
+                .into_iter()
+                .map(report_from_wire)
+                .collect::<Result<_, _>>()?,
+            forced: report
+                .forced
+                .iter()
+                .map(forced_from_wire)
+                .collect::<Result<_, _>>()?,
         }),
-        Kind::Reset(reset) => Operation::Interlock(interlock(&reset.interlock)?, InterlockOp::Reset)
-            .into_command(RequestOrigin::new(reset.actor, reset.reason)),
-        Kind::Defeat(defeat) => {
-            Operation::Interlock(interlock(&defeat.interlock)?, InterlockOp::Defeat { until: Timestamp(defeat.until_unix_ns) })
-                .into_command(RequestOrigin::new(defeat.actor, defeat.reason))
+        Kind::Reset(reset) => {
+            Operation::Interlock(interlock(&reset.interlock)?, InterlockOp::Reset)
+                .into_command(RequestOrigin::new(reset.actor, reset.reason))
         }
+        Kind::Defeat(defeat) => Operation::Interlock(
+            interlock(&defeat.interlock)?,
+            InterlockOp::Defeat {
+                until: Timestamp(defeat.until_unix_ns),
+            },
+        )
+        .into_command(RequestOrigin::new(defeat.actor, defeat.reason)),
         Kind::EndDefeat(end) => {
-            Operation::Interlock(interlock(&end.interlock)?, InterlockOp::EndDefeat).into_command(RequestOrigin::new(end.actor, end.reason))
+            Operation::Interlock(interlock(&end.interlock)?, InterlockOp::EndDefeat)
+                .into_command(RequestOrigin::new(end.actor, end.reason))
         }
     })
 }
 
 pub(super) fn state_to_wire(state: &Interlocks) -> v1::InterlockStateRecord {
-    v1::InterlockStateRecord { interlocks: state.states.iter().map(|(name, state)| record_to_wire(name, state)).collect() }
+    v1::InterlockStateRecord {
+        interlocks: state
+            .states
+            .iter()
+            .map(|(name, state)| record_to_wire(name, state))
+            .collect(),
+    }
 }
 
-pub(super) fn state_from_wire(record: Option<v1::InterlockStateRecord>) -> Result<Interlocks, ConvertError> {
+pub(super) fn state_from_wire(
+    record: Option<v1::InterlockStateRecord>,
+) -> Result<Interlocks, ConvertError> {
     let interlocks = record.unwrap_or_default().interlocks;
-    Ok(Interlocks { states: interlocks.into_iter().map(record_from_wire).collect::<Result<_, _>>()? })
+    Ok(Interlocks {
+        states: interlocks
+            .into_iter()
+            .map(record_from_wire)
+            .collect::<Result<_, _>>()?,
+    })
 }
 
 fn record_to_wire(name: &Name, state: &InterlockState) -> v1::InterlockRecord {
-    let defeat = state.defeat.as_ref().map(|defeat| v1::InterlockDefeatRecord {
-        since_unix_ns: defeat.since.0,
-        until_unix_ns: defeat.until.0,
-        by: defeat.by.clone(),
-        reason: defeat.reason.clone(),
-    });
+    let defeat = state
+        .defeat
+        .as_ref()
+        .map(|defeat| v1::InterlockDefeatRecord {
+            since_unix_ns: defeat.since.0,
+            until_unix_ns: defeat.until.0,
+            by: defeat.by.clone(),
+            reason: defeat.reason.clone(),
+        });
     v1::InterlockRecord {
         interlock: name.to_string(),
         verdict: state.verdict.as_ref().map(verdict_to_wire),
@@ -87,35 +153,61 @@ fn record_from_wire(record: v1::InterlockRecord) -> Result<(Name, InterlockState
         epoch: Epoch(record.epoch),
         latched: record.latched,
         latch_cause: record.latched_by,
-        forced: record.forced.iter().map(|tag| tag_path("interlocks.forced", tag)).collect::<Result<_, _>>()?,
+        forced: record
+            .forced
+            .iter()
+            .map(|tag| tag_path("interlocks.forced", tag))
+            .collect::<Result<_, _>>()?,
         defeat,
     };
     Ok((name("interlocks.interlock", &record.interlock)?, state))
 }
 
 fn report_to_wire((interlock, verdict): &(Name, Verdict)) -> v1::InterlockWordRecord {
-    v1::InterlockWordRecord { interlock: interlock.to_string(), verdict: Some(verdict_to_wire(verdict)) }
+    v1::InterlockWordRecord {
+        interlock: interlock.to_string(),
+        verdict: Some(verdict_to_wire(verdict)),
+    }
 }
 
 fn report_from_wire(record: v1::InterlockWordRecord) -> Result<(Name, Verdict), ConvertError> {
-    Ok((name("states.interlock", &record.interlock)?, verdict_from_wire(required("states.verdict", record.verdict)?)))
+    Ok((
+        name("states.interlock", &record.interlock)?,
+        verdict_from_wire(required("states.verdict", record.verdict)?),
+    ))
 }
 
 fn verdict_to_wire(verdict: &Verdict) -> v1::InterlockVerdictRecord {
     match verdict {
-        Verdict::Healthy => v1::InterlockVerdictRecord { tripped: false, why: String::new() },
-        Verdict::Tripped { reason } => v1::InterlockVerdictRecord { tripped: true, why: reason.clone() },
+        Verdict::Healthy => v1::InterlockVerdictRecord {
+            tripped: false,
+            why: String::new(),
+        },
+        Verdict::Tripped { reason } => v1::InterlockVerdictRecord {
+            tripped: true,
+            why: reason.clone(),
+        },
     }
 }
 
 fn verdict_from_wire(record: v1::InterlockVerdictRecord) -> Verdict {
-    if record.tripped { Verdict::Tripped { reason: record.why } } else { Verdict::Healthy }
+    if record.tripped {
+        Verdict::Tripped { reason: record.why }
+    } else {
+        Verdict::Healthy
+    }
 }
 
 fn forced_to_wire((interlock, tag): &(Name, TagPath)) -> v1::InterlockForcedRecord {
-    v1::InterlockForcedRecord { interlock: interlock.to_string(), tag: tag.to_string() }
+    v1::InterlockForcedRecord {
+        interlock: interlock.to_string(),
+        tag: tag.to_string(),
+    }
 }
 
 fn forced_from_wire(record: &v1::InterlockForcedRecord) -> Result<(Name, TagPath), ConvertError> {
-    Ok((name("forced.interlock", &record.interlock)?, tag_path("forced.tag", &record.tag)?))
+    Ok((
+        name("forced.interlock", &record.interlock)?,
+        tag_path("forced.tag", &record.tag)?,
+    ))
 }

@@ -1,11 +1,14 @@
-//! Determines the feature level that a stored record requires, from the level at which each of its fields was added.
+//! Determines the feature level that a stored record requires, from the level at which each of its
+//! fields was added.
 //!
-//! Each file in `levels/` lists the additions of one level, and never changes after its release. A line describes a field (record, number,
-//! name, type), an enum value or an error code. A test checks the files against the protobuf descriptors, so a new field cannot be released
-//! without a level.
+//! Each file in `levels/` lists the additions of one level, and never changes after its release. A
+//! line describes a field (record, number, name, type), an enum value or an error code. A test
+//! checks the files against the protobuf descriptors, so a new field cannot be released without a
+//! level.
 //!
-//! Protobuf silently drops unknown fields. If a leader accepted a newer version's command without a check, it would compute a different
-//! state than the newer version does. Every field is therefore checked before it enters the log, which takes at most 20 ns per field.
+//! Protobuf silently drops unknown fields. If a leader accepted a newer version's command without a
+//! check, it would compute a different state than the newer version does. Every field is therefore
+//! checked before it enters the log, which takes at most 20 ns per field.
 
 use super::CodecError;
 use bytes::Buf as _;
@@ -36,17 +39,21 @@ pub struct LevelRequirement {
 /// Returns the feature level that an encoded `v1::CommandRecord` requires.
 ///
 /// # Errors
-/// Returns [`CodecError::Newer`] if the record contains something that no level of this version has. Returns [`CodecError::Protobuf`] if
-/// the bytes are not a protobuf message.
+/// Returns [`CodecError::Newer`] if the record contains something that no level of this version
+/// has. Returns [`CodecError::Protobuf`] if the bytes are not a protobuf message.
 pub fn required_level(command: &[u8]) -> Result<LevelRequirement, CodecError> {
-    let mut requirement = LevelRequirement { level: FeatureLevel::One, field: ("", "") };
+    let mut requirement = LevelRequirement {
+        level: FeatureLevel::One,
+        field: ("", ""),
+    };
     SCHEMA.scan(SCHEMA.root, command, &mut requirement)?;
     Ok(requirement)
 }
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(Schema::read);
 
-/// The stored records and enums, addressed by their index in `records`. Error codes are the values of the enum [`CODE`].
+/// The stored records and enums, addressed by their index in `records`. Error codes are the values
+/// of the enum [`CODE`].
 struct Schema {
     records: Vec<RecordSchema>,
     root: usize,
@@ -67,25 +74,56 @@ struct FieldSchema {
 
 impl Schema {
     fn read() -> Self {
-        let lines = || LEVEL_ADDITIONS.into_iter().flat_map(|(level, text)| text.lines().map(move |line| (level, columns(line))));
+        let lines = || {
+            LEVEL_ADDITIONS
+                .into_iter()
+                .flat_map(|(level, text)| text.lines().map(move |line| (level, columns(line))))
+        };
         let mut indexes: BTreeMap<&str, usize> = BTreeMap::new();
         for (_, [record, ..]) in lines() {
             let next = indexes.len();
             indexes.entry(record).or_insert(next);
         }
-        let mut records: Vec<RecordSchema> = indexes.keys().map(|&name| RecordSchema { name, fields: BTreeMap::new() }).collect();
+        let mut records: Vec<RecordSchema> = indexes
+            .keys()
+            .map(|&name| RecordSchema {
+                name,
+                fields: BTreeMap::new(),
+            })
+            .collect();
         records.sort_by_key(|record| indexes.get(record.name).copied());
         for (level, [record, number, name, type_name]) in lines() {
-            let entry = indexes.get(record).and_then(|entry| records.get_mut(*entry));
+            let entry = indexes
+                .get(record)
+                .and_then(|entry| records.get_mut(*entry));
             if let (Some(record), Ok(number)) = (entry, number.parse()) {
-                let type_name = if name == "error_code" { CODE } else { type_name };
-                record.fields.insert(number, FieldSchema { name, level, type_index: indexes.get(type_name).copied() });
+                let type_name = if name == "error_code" {
+                    CODE
+                } else {
+                    type_name
+                };
+                record.fields.insert(
+                    number,
+                    FieldSchema {
+                        name,
+                        level,
+                        type_index: indexes.get(type_name).copied(),
+                    },
+                );
             }
         }
-        Self { records, root: indexes.get("CommandRecord").copied().unwrap_or_default() }
+        Self {
+            records,
+            root: indexes.get("CommandRecord").copied().unwrap_or_default(),
+        }
     }
 
-    fn scan(&self, record: usize, mut bytes: &[u8], requirement: &mut LevelRequirement) -> Result<(), CodecError> {
+    fn scan(
+        &self,
+        record: usize,
+        mut bytes: &[u8],
+        requirement: &mut LevelRequirement,
+    ) -> Result<(), CodecError> {
         while !bytes.is_empty() {
             let (number, wire) = decode_key(&mut bytes)?;
             let field = self.visit_field(record, number, requirement)?;
@@ -94,7 +132,11 @@ impl Schema {
                     let value = decode_varint(&mut bytes)?;
                     // For enums and error codes, zero means "not set".
                     if let Some(kind) = field.type_index.filter(|_| value != 0) {
-                        self.visit_field(kind, u32::try_from(value).unwrap_or(u32::MAX), requirement)?;
+                        self.visit_field(
+                            kind,
+                            u32::try_from(value).unwrap_or(u32::MAX),
+                            requirement,
+                        )?;
                     }
                 }
                 WireType::LengthDelimited => {
@@ -108,53 +150,90 @@ impl Schema {
                 }
                 WireType::SixtyFourBit => bytes = bytes.get(8..).ok_or_else(truncated_field)?,
                 WireType::ThirtyTwoBit => bytes = bytes.get(4..).ok_or_else(truncated_field)?,
-                WireType::StartGroup | WireType::EndGroup => return Err(CodecError::Newer("a group of fields".to_owned())),
+                WireType::StartGroup | WireType::EndGroup => {
+                    return Err(CodecError::Newer("a group of fields".to_owned()));
+                }
             }
         }
         Ok(())
     }
 
     /// Looks up a field or an enum value, and raises `requirement` to its level.
-    fn visit_field(&self, record: usize, number: u32, requirement: &mut LevelRequirement) -> Result<&FieldSchema, CodecError> {
+    fn visit_field(
+        &self,
+        record: usize,
+        number: u32,
+        requirement: &mut LevelRequirement,
+    ) -> Result<&FieldSchema, CodecError> {
         let record = &self.records[record];
-        let unknown = || CodecError::Newer(format!("{} has a field or value number {number} that this version does not know", record.name));
+        let unknown = || {
+            CodecError::Newer(format!(
+                "{} has a field or value number {number} that this version does not know",
+                record.name
+            ))
+        };
         let field = record.fields.get(&number).ok_or_else(unknown)?;
         if field.level > requirement.level {
-            *requirement = LevelRequirement { level: field.level, field: (record.name, field.name) };
+            *requirement = LevelRequirement {
+                level: field.level,
+                field: (record.name, field.name),
+            };
         }
         Ok(field)
     }
 
-    /// Checks the string fields whose value determines the level. An `Error` stores its code as text, such as `LAB3005`. Drivers and value
-    /// types are stored as keywords, and level 1 has only some of them.
-    fn scan_text(&self, record: usize, field: &FieldSchema, text: &[u8], requirement: &mut LevelRequirement) -> Result<(), CodecError> {
+    /// Checks the string fields whose value determines the level. An `Error` stores its code as
+    /// text, such as `LAB3005`. Drivers and value types are stored as keywords, and level 1 has
+    /// only some of them.
+    fn scan_text(
+        &self,
+        record: usize,
+        field: &FieldSchema,
+        text: &[u8],
+        requirement: &mut LevelRequirement,
+    ) -> Result<(), CodecError> {
         let location = (self.records[record].name, field.name);
         let level = match (location, text) {
             (("Device", "driver"), b"modbus-tcp") => FeatureLevel::One,
-            (("Device", "driver"), b"modbus-rtu" | b"scpi" | b"line" | b"mqtt" | b"python") => FeatureLevel::Two,
-            (("Device", "driver"), b"computed" | b"epics" | b"opcua" | b"secop") => FeatureLevel::Three,
+            (("Device", "driver"), b"modbus-rtu" | b"scpi" | b"line" | b"mqtt" | b"python") => {
+                FeatureLevel::Two
+            }
+            (("Device", "driver"), b"computed" | b"epics" | b"opcua" | b"secop") => {
+                FeatureLevel::Three
+            }
             (("Device", "driver"), _) => FeatureLevel::NEWEST,
             (("PythonOptions", "link"), b"visa" | b"serial") => FeatureLevel::Four,
             (("Tag", "type"), _) if text.starts_with(b"bcd") => FeatureLevel::Two,
             _ => FeatureLevel::One,
         };
         if requirement.level < level {
-            *requirement = LevelRequirement { level, field: location };
+            *requirement = LevelRequirement {
+                level,
+                field: location,
+            };
         }
         if location != ("Error", "code") {
             return Ok(());
         }
-        let number = std::str::from_utf8(text).ok().and_then(|text| text.strip_prefix("LAB")?.parse().ok());
+        let number = std::str::from_utf8(text)
+            .ok()
+            .and_then(|text| text.strip_prefix("LAB")?.parse().ok());
         let codes = self.records.iter().position(|record| record.name == CODE);
-        codes.zip(number).map_or(Ok(()), |(codes, number)| self.visit_field(codes, number, requirement).map(drop))
+        codes.zip(number).map_or(Ok(()), |(codes, number)| {
+            self.visit_field(codes, number, requirement).map(drop)
+        })
     }
 }
 
 fn truncated_field() -> CodecError {
-    CodecError::Invalid(labkeeper_proto::convert::ConvertError::new("length", "a field is truncated"))
+    CodecError::Invalid(labkeeper_proto::convert::ConvertError::new(
+        "length",
+        "a field is truncated",
+    ))
 }
 
-/// Splits a line of a level file into its four columns. For an enum value, the type column is empty.
+/// Splits a line of a level file into its four columns. For an enum value, the type column is
+/// empty.
 fn columns(line: &'static str) -> [&'static str; 4] {
     let mut parts = line.split(' ');
     [(); 4].map(|()| parts.next().unwrap_or(""))

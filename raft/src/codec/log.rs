@@ -1,7 +1,10 @@
 //! Encodes and decodes openraft's log entries, votes, memberships and snapshot metadata.
 
 use super::CodecError;
-use crate::types::{EncodedBatch, Entry, LeaderId, LogId, Member, Membership, Payload, SnapshotMeta, StoredMembership, Vote};
+use crate::types::{
+    EncodedBatch, Entry, LeaderId, LogId, Member, Membership, Payload, SnapshotMeta,
+    StoredMembership, Vote,
+};
 use bytes::Bytes;
 use labkeeper_model::NodeId;
 use labkeeper_proto::convert::{ConvertError, required};
@@ -72,7 +75,10 @@ pub(super) fn entry_to_wire(entry: &Entry) -> v1::LogEntry {
         Payload::Normal(batch) => Wire::Batch(batch.0.clone()),
         Payload::Membership(membership) => Wire::Membership(membership_to_wire(membership)),
     };
-    v1::LogEntry { id: Some(id_to_wire(entry.log_id)), payload: Some(payload) }
+    v1::LogEntry {
+        id: Some(id_to_wire(entry.log_id)),
+        payload: Some(payload),
+    }
 }
 
 pub(super) fn entry_from_wire(entry: v1::LogEntry) -> Result<Entry, ConvertError> {
@@ -81,23 +87,46 @@ pub(super) fn entry_from_wire(entry: v1::LogEntry) -> Result<Entry, ConvertError
         Wire::Batch(bytes) => Payload::Normal(EncodedBatch(bytes)),
         Wire::Membership(membership) => Payload::Membership(membership_from_wire(membership)?),
     };
-    Ok(Entry { log_id: id_from_wire(required("id", entry.id)?), payload })
+    Ok(Entry {
+        log_id: id_from_wire(required("id", entry.id)?),
+        payload,
+    })
 }
 
 pub(super) const fn id_to_wire(id: LogId) -> v1::LogId {
-    v1::LogId { term: id.leader_id.term, node_id: id.leader_id.node_id.0, index: id.index }
+    v1::LogId {
+        term: id.leader_id.term,
+        node_id: id.leader_id.node_id.0,
+        index: id.index,
+    }
 }
 
 pub(super) const fn id_from_wire(id: v1::LogId) -> LogId {
-    LogId { leader_id: LeaderId { term: id.term, node_id: NodeId(id.node_id) }, index: id.index }
+    LogId {
+        leader_id: LeaderId {
+            term: id.term,
+            node_id: NodeId(id.node_id),
+        },
+        index: id.index,
+    }
 }
 
 pub(super) const fn vote_to_wire(vote: &Vote) -> v1::Vote {
-    v1::Vote { term: vote.leader_id.term, node_id: vote.leader_id.node_id.0, committed: vote.committed }
+    v1::Vote {
+        term: vote.leader_id.term,
+        node_id: vote.leader_id.node_id.0,
+        committed: vote.committed,
+    }
 }
 
 pub(super) const fn vote_from_wire(vote: v1::Vote) -> Vote {
-    Vote { leader_id: LeaderId { term: vote.term, node_id: NodeId(vote.node_id) }, committed: vote.committed }
+    Vote {
+        leader_id: LeaderId {
+            term: vote.term,
+            node_id: NodeId(vote.node_id),
+        },
+        committed: vote.committed,
+    }
 }
 
 pub(super) fn meta_to_wire(meta: &SnapshotMeta) -> v1::SnapshotMeta {
@@ -121,15 +150,45 @@ pub(super) fn meta_from_wire(meta: v1::SnapshotMeta) -> Result<SnapshotMeta, Con
 
 fn membership_to_wire(membership: &Membership) -> v1::Membership {
     v1::Membership {
-        configs: membership.get_joint_config().iter().map(|ids| v1::VoterSet { ids: ids.iter().map(|id| id.0).collect() }).collect(),
-        nodes: membership.nodes().map(|(id, member)| (id.0, v1::Member { grpc: member.grpc.to_string() })).collect(),
+        configs: membership
+            .get_joint_config()
+            .iter()
+            .map(|ids| v1::VoterSet {
+                ids: ids.iter().map(|id| id.0).collect(),
+            })
+            .collect(),
+        nodes: membership
+            .nodes()
+            .map(|(id, member)| {
+                (
+                    id.0,
+                    v1::Member {
+                        grpc: member.grpc.to_string(),
+                    },
+                )
+            })
+            .collect(),
     }
 }
 
 fn membership_from_wire(membership: v1::Membership) -> Result<Membership, ConvertError> {
-    let configs: Vec<BTreeSet<NodeId>> = membership.configs.into_iter().map(|set| set.ids.into_iter().map(NodeId).collect()).collect();
-    let nodes: BTreeMap<NodeId, Member> =
-        membership.nodes.into_iter().map(|(id, m)| (NodeId(id), Member { grpc: m.grpc.into() })).collect();
+    let configs: Vec<BTreeSet<NodeId>> = membership
+        .configs
+        .into_iter()
+        .map(|set| set.ids.into_iter().map(NodeId).collect())
+        .collect();
+    let nodes: BTreeMap<NodeId, Member> = membership
+        .nodes
+        .into_iter()
+        .map(|(id, m)| {
+            (
+                NodeId(id),
+                Member {
+                    grpc: m.grpc.into(),
+                },
+            )
+        })
+        .collect();
     Membership::new(configs, nodes).map_err(|e| ConvertError::new("membership", e.to_string()))
 }
 

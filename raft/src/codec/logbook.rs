@@ -13,13 +13,22 @@ use prost::Message as _;
 /// Encodes an operation. Only a new note repeats its request id, because the note stores it.
 pub(super) fn op_to_wire(op: &LogbookOp, actor: String, reason: String) -> Kind {
     match op {
-        LogbookOp::Add { request_id, content, pinned } => Kind::AddNote(v1::AddNoteRequest {
+        LogbookOp::Add {
+            request_id,
+            content,
+            pinned,
+        } => Kind::AddNote(v1::AddNoteRequest {
             id: request_id.to_string(),
             content: Some(content_to_wire(content)),
             pinned: *pinned,
             actor,
         }),
-        LogbookOp::Edit { number, content, expected_revision, pinned } => Kind::EditNote(v1::EditNoteRequest {
+        LogbookOp::Edit {
+            number,
+            content,
+            expected_revision,
+            pinned,
+        } => Kind::EditNote(v1::EditNoteRequest {
             id: String::new(),
             number: *number,
             content: content.as_ref().map(content_to_wire),
@@ -27,7 +36,10 @@ pub(super) fn op_to_wire(op: &LogbookOp, actor: String, reason: String) -> Kind 
             pinned: *pinned,
             actor,
         }),
-        LogbookOp::Prune { before_ms, exported } => Kind::PruneLogbook(v1::PruneLogbookRequest {
+        LogbookOp::Prune {
+            before_ms,
+            exported,
+        } => Kind::PruneLogbook(v1::PruneLogbookRequest {
             id: String::new(),
             before_unix_ms: *before_ms,
             exported_log_index: *exported,
@@ -42,37 +54,84 @@ pub(super) fn op_to_wire(op: &LogbookOp, actor: String, reason: String) -> Kind 
 /// # Errors
 /// Fails if the id is not a UUID.
 pub fn add_from_wire(request: v1::AddNoteRequest) -> Result<LogCommand, ConvertError> {
-    let v1::AddNoteRequest { id, content, pinned, actor } = request;
-    let op =
-        LogbookOp::Add { request_id: CommandId(uuid_parse("id", &id)?), content: content_from_wire(content.unwrap_or_default()), pinned };
+    let v1::AddNoteRequest {
+        id,
+        content,
+        pinned,
+        actor,
+    } = request;
+    let op = LogbookOp::Add {
+        request_id: CommandId(uuid_parse("id", &id)?),
+        content: content_from_wire(content.unwrap_or_default()),
+        pinned,
+    };
     Ok(Operation::Logbook(op).into_command(RequestOrigin::new(actor, "")))
 }
 
 /// Decodes a request to edit a note, without its request id.
 #[must_use]
 pub fn edit_from_wire(request: v1::EditNoteRequest) -> LogCommand {
-    let v1::EditNoteRequest { id: _, number, content, expected_revision, pinned, actor } = request;
-    let op = LogbookOp::Edit { number, content: content.map(content_from_wire), expected_revision, pinned };
+    let v1::EditNoteRequest {
+        id: _,
+        number,
+        content,
+        expected_revision,
+        pinned,
+        actor,
+    } = request;
+    let op = LogbookOp::Edit {
+        number,
+        content: content.map(content_from_wire),
+        expected_revision,
+        pinned,
+    };
     Operation::Logbook(op).into_command(RequestOrigin::new(actor, ""))
 }
 
 /// Decodes a request to delete old notes, without its request id.
 #[must_use]
 pub fn prune_from_wire(request: v1::PruneLogbookRequest) -> LogCommand {
-    let op = LogbookOp::Prune { before_ms: request.before_unix_ms, exported: request.exported_log_index };
+    let op = LogbookOp::Prune {
+        before_ms: request.before_unix_ms,
+        exported: request.exported_log_index,
+    };
     Operation::Logbook(op).into_command(RequestOrigin::new(request.actor, request.reason))
 }
 
 /// Encodes the content of a note.
 #[must_use]
 pub fn content_to_wire(content: &NoteContent) -> v1::NoteContent {
-    let NoteContent { text, at_ms, end_ms, about, trend } = content.clone();
-    v1::NoteContent { text, at_unix_ms: at_ms, end_unix_ms: end_ms, about, trend }
+    let NoteContent {
+        text,
+        at_ms,
+        end_ms,
+        about,
+        trend,
+    } = content.clone();
+    v1::NoteContent {
+        text,
+        at_unix_ms: at_ms,
+        end_unix_ms: end_ms,
+        about,
+        trend,
+    }
 }
 
 fn content_from_wire(content: v1::NoteContent) -> NoteContent {
-    let v1::NoteContent { text, at_unix_ms, end_unix_ms, about, trend } = content;
-    NoteContent { text, at_ms: at_unix_ms, end_ms: end_unix_ms, about, trend }
+    let v1::NoteContent {
+        text,
+        at_unix_ms,
+        end_unix_ms,
+        about,
+        trend,
+    } = content;
+    NoteContent {
+        text,
+        at_ms: at_unix_ms,
+        end_ms: end_unix_ms,
+        about,
+        trend,
+    }
 }
 
 /// Encodes one version of a note.
@@ -104,9 +163,21 @@ pub(super) fn write_state(logbook: &Logbook, sink: &mut Sink<'_>) {
         log_index: note.log_index,
     };
     for note in logbook.notes() {
-        sink(&v1::LogbookRecord { notes: vec![note_to_wire(note)], last_number: 0 }.encode_to_vec());
+        sink(
+            &v1::LogbookRecord {
+                notes: vec![note_to_wire(note)],
+                last_number: 0,
+            }
+            .encode_to_vec(),
+        );
     }
-    sink(&v1::LogbookRecord { notes: vec![], last_number: logbook.last_number() }.encode_to_vec());
+    sink(
+        &v1::LogbookRecord {
+            notes: vec![],
+            last_number: logbook.last_number(),
+        }
+        .encode_to_vec(),
+    );
 }
 
 pub(super) fn state_from_wire(record: Option<v1::LogbookRecord>) -> Result<Logbook, ConvertError> {

@@ -1,4 +1,5 @@
-//! Converts between the disk and wire formats and the types of the state machine and openraft. No other module does this.
+//! Converts between the disk and wire formats and the types of the state machine and openraft. No
+//! other module does this.
 //!
 //! ```text
 //!   LogCommand --encode--> v1::CommandRecord bytes --+
@@ -6,8 +7,8 @@
 //!                                                   (encoded once, by the proposer; afterwards only copied)
 //! ```
 //!
-//! The formats are stable: the golden files in `tests/golden` hold bytes that earlier versions wrote. Decoding never panics: any input
-//! yields a value or a [`CodecError`].
+//! The formats are stable: the golden files in `tests/golden` hold bytes that earlier versions
+//! wrote. Decoding never panics: any input yields a value or a [`CodecError`].
 
 mod access;
 mod alarms;

@@ -1,7 +1,9 @@
 //! Encodes and decodes notification commands and state, for the log and for snapshots.
 
 use super::alarms::{alarm_id, priority_from_wire, priority_to_wire};
-use labkeeper_machine::notifications::{NotificationCommand, Outbox, PendingNotification, RouteStats};
+use labkeeper_machine::notifications::{
+    NotificationCommand, Outbox, PendingNotification, RouteStats,
+};
 use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
 use labkeeper_model::{Message, Name, Timestamp};
 use labkeeper_proto::convert::{ConvertError, required};
@@ -10,61 +12,127 @@ use labkeeper_proto::v1::notice_command_record::Kind;
 
 pub(super) fn command_to_wire(command: &NotificationCommand) -> v1::NoticeCommandRecord {
     let kind = match command {
-        NotificationCommand::Sent { numbers } => Kind::Sent(v1::NoticesSent { numbers: numbers.clone() }),
-        NotificationCommand::Failed { number, attempt, error } => {
-            Kind::Failed(v1::NoticeFailed { number: *number, attempt: *attempt, why: error.clone() })
+        NotificationCommand::Sent { numbers } => Kind::Sent(v1::NoticesSent {
+            numbers: numbers.clone(),
+        }),
+        NotificationCommand::Failed {
+            number,
+            attempt,
+            error,
+        } => Kind::Failed(v1::NoticeFailed {
+            number: *number,
+            attempt: *attempt,
+            why: error.clone(),
+        }),
+        NotificationCommand::FailedPermanently {
+            number,
+            attempt,
+            error,
+        } => Kind::FailedPermanently(v1::NoticeFailed {
+            number: *number,
+            attempt: *attempt,
+            why: error.clone(),
+        }),
+        NotificationCommand::Posted { number } => {
+            Kind::Posted(v1::NoticePosted { number: *number })
         }
-        NotificationCommand::FailedPermanently { number, attempt, error } => {
-            Kind::FailedPermanently(v1::NoticeFailed { number: *number, attempt: *attempt, why: error.clone() })
-        }
-        NotificationCommand::Posted { number } => Kind::Posted(v1::NoticePosted { number: *number }),
         NotificationCommand::RecipientsRefused { route, error } => {
-            Kind::Refused(v1::NoticeRefused { route: route.to_string(), why: error.clone() })
+            Kind::Refused(v1::NoticeRefused {
+                route: route.to_string(),
+                why: error.clone(),
+            })
         }
         NotificationCommand::TestResponse { route, text } => {
-            Kind::TestResponse(v1::NoticeTestResponse { route: route.to_string(), text: text.clone() })
+            Kind::TestResponse(v1::NoticeTestResponse {
+                route: route.to_string(),
+                text: text.clone(),
+            })
         }
     };
     v1::NoticeCommandRecord { kind: Some(kind) }
 }
 
-pub(super) fn command_from_wire(record: v1::NoticeCommandRecord) -> Result<LogCommand, ConvertError> {
+pub(super) fn command_from_wire(
+    record: v1::NoticeCommandRecord,
+) -> Result<LogCommand, ConvertError> {
     Ok(match required("notice.kind", record.kind)? {
-        Kind::Sent(sent) => LogCommand::Notification(NotificationCommand::Sent { numbers: sent.numbers }),
-        Kind::Failed(failed) => {
-            LogCommand::Notification(NotificationCommand::Failed { number: failed.number, attempt: failed.attempt, error: failed.why })
-        }
-        Kind::FailedPermanently(v1::NoticeFailed { number, attempt, why }) => {
-            LogCommand::Notification(NotificationCommand::FailedPermanently { number, attempt, error: why })
-        }
-        Kind::Posted(posted) => LogCommand::Notification(NotificationCommand::Posted { number: posted.number }),
-        Kind::Refused(refused) => LogCommand::Notification(NotificationCommand::RecipientsRefused {
-            route: name("notice.refused.route", &refused.route)?,
-            error: refused.why,
+        Kind::Sent(sent) => LogCommand::Notification(NotificationCommand::Sent {
+            numbers: sent.numbers,
         }),
-        Kind::TestResponse(response) => LogCommand::Notification(NotificationCommand::TestResponse {
-            route: name("notice.test_response.route", &response.route)?,
-            text: response.text,
+        Kind::Failed(failed) => LogCommand::Notification(NotificationCommand::Failed {
+            number: failed.number,
+            attempt: failed.attempt,
+            error: failed.why,
         }),
-        Kind::Test(test) => Operation::TestRoute { route: name("notice.test.route", &test.route)? }
-            .into_command(RequestOrigin::new(test.actor, test.reason)),
+        Kind::FailedPermanently(v1::NoticeFailed {
+            number,
+            attempt,
+            why,
+        }) => LogCommand::Notification(NotificationCommand::FailedPermanently {
+            number,
+            attempt,
+            error: why,
+        }),
+        Kind::Posted(posted) => LogCommand::Notification(NotificationCommand::Posted {
+            number: posted.number,
+        }),
+        Kind::Refused(refused) => {
+            LogCommand::Notification(NotificationCommand::RecipientsRefused {
+                route: name("notice.refused.route", &refused.route)?,
+                error: refused.why,
+            })
+        }
+        Kind::TestResponse(response) => {
+            LogCommand::Notification(NotificationCommand::TestResponse {
+                route: name("notice.test_response.route", &response.route)?,
+                text: response.text,
+            })
+        }
+        Kind::Test(test) => Operation::TestRoute {
+            route: name("notice.test.route", &test.route)?,
+        }
+        .into_command(RequestOrigin::new(test.actor, test.reason)),
     })
 }
 
 pub(super) fn state_to_wire(state: &Outbox) -> v1::NoticeStateRecord {
     v1::NoticeStateRecord {
-        pending: state.pending().values().map(|pending| pending_to_wire(pending)).collect(),
+        pending: state
+            .pending()
+            .values()
+            .map(|pending| pending_to_wire(pending))
+            .collect(),
         last_number: state.last(),
-        given_up: state.given_up().iter().map(|pending| pending_to_wire(pending)).collect(),
+        given_up: state
+            .given_up()
+            .iter()
+            .map(|pending| pending_to_wire(pending))
+            .collect(),
         routes: state.routes().iter().map(route_to_wire).collect(),
     }
 }
 
-pub(super) fn state_from_wire(record: Option<v1::NoticeStateRecord>) -> Result<Outbox, ConvertError> {
+pub(super) fn state_from_wire(
+    record: Option<v1::NoticeStateRecord>,
+) -> Result<Outbox, ConvertError> {
     let record = record.unwrap_or_default();
-    let decode_all = |notifications: Vec<v1::NoticeRecord>| notifications.into_iter().map(pending_from_wire).collect::<Result<Vec<_>, _>>();
-    let routes = record.routes.into_iter().map(route_from_wire).collect::<Result<_, _>>()?;
-    Ok(Outbox::restore(decode_all(record.pending)?, record.last_number, decode_all(record.given_up)?, routes))
+    let decode_all = |notifications: Vec<v1::NoticeRecord>| {
+        notifications
+            .into_iter()
+            .map(pending_from_wire)
+            .collect::<Result<Vec<_>, _>>()
+    };
+    let routes = record
+        .routes
+        .into_iter()
+        .map(route_from_wire)
+        .collect::<Result<_, _>>()?;
+    Ok(Outbox::restore(
+        decode_all(record.pending)?,
+        record.last_number,
+        decode_all(record.given_up)?,
+        routes,
+    ))
 }
 
 fn pending_to_wire(pending: &PendingNotification) -> v1::NoticeRecord {
@@ -76,7 +144,10 @@ fn pending_to_wire(pending: &PendingNotification) -> v1::NoticeRecord {
         transition: pending.transition.clone(),
         state: pending.state.clone(),
         priority: priority_to_wire(pending.priority),
-        segment: pending.segment.as_ref().map_or_else(String::new, ToString::to_string),
+        segment: pending
+            .segment
+            .as_ref()
+            .map_or_else(String::new, ToString::to_string),
         text: pending.text.as_stored().to_owned(),
         text_has_id: pending.text.has_id(),
         log_index: pending.log_index,
@@ -98,7 +169,9 @@ fn pending_from_wire(record: v1::NoticeRecord) -> Result<PendingNotification, Co
         transition: record.transition,
         state: record.state,
         priority: priority_from_wire(record.priority)?,
-        segment: (!record.segment.is_empty()).then(|| name("notices.segment", &record.segment)).transpose()?,
+        segment: (!record.segment.is_empty())
+            .then(|| name("notices.segment", &record.segment))
+            .transpose()?,
         text: Message::from_stored(record.text, record.text_has_id),
         log_index: record.log_index,
         at: Timestamp(record.at_unix_ns),
@@ -115,7 +188,10 @@ fn route_to_wire((route, record): (&Name, &RouteStats)) -> v1::NoticeRouteRecord
         told: record.sent,
         told_at_unix_ns: record.last_sent_at.map(|at| at.0),
         given_up: record.given_up,
-        failing: record.failing.as_ref().map(|failing| failing.as_stored().to_owned()),
+        failing: record
+            .failing
+            .as_ref()
+            .map(|failing| failing.as_stored().to_owned()),
         failing_has_id: record.failing.as_ref().is_some_and(Message::has_id),
         refused: record.refused.clone(),
         test_response: record.test_response.clone(),
@@ -130,7 +206,9 @@ fn route_from_wire(record: v1::NoticeRouteRecord) -> Result<(Name, RouteStats), 
             sent: record.told,
             last_sent_at: sent_at,
             given_up: record.given_up,
-            failing: record.failing.map(|failing| Message::from_stored(failing, record.failing_has_id)),
+            failing: record
+                .failing
+                .map(|failing| Message::from_stored(failing, record.failing_has_id)),
             refused: record.refused,
             test_response: record.test_response,
         },

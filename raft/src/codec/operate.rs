@@ -1,10 +1,11 @@
-//! Encodes and decodes the commands and state of actions, selections and ramps, for the log and for snapshots.
+//! Encodes and decodes the commands and state of actions, selections and ramps, for the log and for
+//! snapshots.
 
 use super::command::value_required;
 use labkeeper_machine::commands::operate::{OperateCommand, OperateState};
 use labkeeper_machine::{
-    ActionRequest, ActionSender, Assignment, LogCommand, Operation, Ramp, RampOp, RampProgress, RampState, RequestOrigin, Selection,
-    SelectionRequest,
+    ActionRequest, ActionSender, Assignment, LogCommand, Operation, Ramp, RampOp, RampProgress,
+    RampState, RequestOrigin, Selection, SelectionRequest,
 };
 use labkeeper_model::{Epoch, NodeId, Revision, TagPath, Timestamp};
 use labkeeper_proto::convert::{ConvertError, command_id, name, required, tag_path, value_opt};
@@ -14,7 +15,14 @@ use labkeeper_proto::{map_enum, v1};
 use std::time::Duration;
 
 pub(super) fn command_to_wire(command: &OperateCommand) -> v1::OperateCommandRecord {
-    let OperateCommand::ReportRamp { node, segment, epoch, tag, command, progress } = command;
+    let OperateCommand::ReportRamp {
+        node,
+        segment,
+        epoch,
+        tag,
+        command,
+        progress,
+    } = command;
     let report = v1::ReportRamp {
         node_id: node.0,
         segment: segment.clone(),
@@ -23,36 +31,67 @@ pub(super) fn command_to_wire(command: &OperateCommand) -> v1::OperateCommandRec
         command_id: command.0.to_vec(),
         progress: Some(progress_to_wire(progress)),
     };
-    v1::OperateCommandRecord { kind: Some(Kind::ReportRamp(report)) }
+    v1::OperateCommandRecord {
+        kind: Some(Kind::ReportRamp(report)),
+    }
 }
 
-pub(super) fn select_to_wire(request: &SelectionRequest, actor: String, client: String) -> v1::SelectRecord {
+pub(super) fn select_to_wire(
+    request: &SelectionRequest,
+    actor: String,
+    client: String,
+) -> v1::SelectRecord {
     let SelectionRequest { id, tag, value } = request;
-    v1::SelectRecord { id: id.0.to_vec(), tag: tag.to_string(), value: value.as_ref().map(Into::into), actor, client }
+    v1::SelectRecord {
+        id: id.0.to_vec(),
+        tag: tag.to_string(),
+        value: value.as_ref().map(Into::into),
+        actor,
+        client,
+    }
 }
 
-fn select_from_wire(select: v1::SelectRecord, make_op: fn(SelectionRequest) -> Operation) -> Result<LogCommand, ConvertError> {
+fn select_from_wire(
+    select: v1::SelectRecord,
+    make_op: fn(SelectionRequest) -> Operation,
+) -> Result<LogCommand, ConvertError> {
     let id = command_id("id", &select.id)?;
     let tag = tag_path("tag", &select.tag)?;
     let value = value_opt(select.value)?;
-    Ok(make_op(SelectionRequest { id, tag, value }).into_command(RequestOrigin::new(select.actor, "").with_client(select.client)))
+    Ok(make_op(SelectionRequest { id, tag, value })
+        .into_command(RequestOrigin::new(select.actor, "").with_client(select.client)))
 }
 
-pub(super) fn command_from_wire(record: v1::OperateCommandRecord) -> Result<LogCommand, ConvertError> {
+pub(super) fn command_from_wire(
+    record: v1::OperateCommandRecord,
+) -> Result<LogCommand, ConvertError> {
     Ok(match required("operate", record.kind)? {
         Kind::SubmitAction(submit) => {
             let id = command_id("id", &submit.id)?;
             let tag = tag_path("tag", &submit.tag)?;
             let value = value_opt(submit.value)?;
-            let (deadline, sender) = (Timestamp(submit.deadline_unix_ns), sender_from_wire(submit.sender)?);
-            let request = ActionRequest { id, tag, value, deadline, arguments: submit.arguments, sender };
+            let (deadline, sender) = (
+                Timestamp(submit.deadline_unix_ns),
+                sender_from_wire(submit.sender)?,
+            );
+            let request = ActionRequest {
+                id,
+                tag,
+                value,
+                deadline,
+                arguments: submit.arguments,
+                sender,
+            };
             Operation::Action(request).into_command(RequestOrigin::new(submit.actor, submit.reason))
         }
-        Kind::Cancel(cancel) => {
-            Operation::Cancel { id: command_id("id", &cancel.id)? }.into_command(RequestOrigin::new(cancel.actor, cancel.reason))
+        Kind::Cancel(cancel) => Operation::Cancel {
+            id: command_id("id", &cancel.id)?,
         }
+        .into_command(RequestOrigin::new(cancel.actor, cancel.reason)),
         Kind::Steer(steer) => Operation::Ramp {
-            op: steer_from_wire(steer.how()).ok_or_else(|| ConvertError::new("steer.how", "the ramp operation is missing or unknown"))?,
+            op: steer_from_wire(steer.how()).ok_or_else(|| {
+                ConvertError::new("steer.how", "the ramp operation is missing or unknown")
+            })?,
             tag: tag_path("tag", &steer.tag)?,
         }
         .into_command(RequestOrigin::new(steer.actor, steer.reason)),
@@ -66,8 +105,11 @@ pub(super) fn command_from_wire(record: v1::OperateCommandRecord) -> Result<LogC
         }),
         Kind::Select(select) => select_from_wire(select, Operation::Select)?,
         Kind::Countersign(signed) => select_from_wire(signed, Operation::Countersign)?,
-        Kind::Deselect(deselect) => Operation::Deselect { id: command_id("id", &deselect.id)?, tag: tag_path("tag", &deselect.tag)? }
-            .into_command(RequestOrigin::new(deselect.actor, "")),
+        Kind::Deselect(deselect) => Operation::Deselect {
+            id: command_id("id", &deselect.id)?,
+            tag: tag_path("tag", &deselect.tag)?,
+        }
+        .into_command(RequestOrigin::new(deselect.actor, "")),
     })
 }
 
@@ -75,26 +117,40 @@ pub(super) fn sender_to_wire(sender: &ActionSender) -> Option<v1::ActionSenderRe
     match sender {
         ActionSender::Client => None,
         ActionSender::Cast => Some(v1::ActionSenderRecord::default()),
-        ActionSender::Blocked { device, wait } => {
-            Some(v1::ActionSenderRecord { blocked_device: device.to_string(), blocked_ms: wait.as_millis().try_into().unwrap_or(u64::MAX) })
-        }
+        ActionSender::Blocked { device, wait } => Some(v1::ActionSenderRecord {
+            blocked_device: device.to_string(),
+            blocked_ms: wait.as_millis().try_into().unwrap_or(u64::MAX),
+        }),
     }
 }
 
-pub(super) fn sender_from_wire(record: Option<v1::ActionSenderRecord>) -> Result<ActionSender, ConvertError> {
-    let Some(record) = record else { return Ok(ActionSender::Client) };
+pub(super) fn sender_from_wire(
+    record: Option<v1::ActionSenderRecord>,
+) -> Result<ActionSender, ConvertError> {
+    let Some(record) = record else {
+        return Ok(ActionSender::Client);
+    };
     if record.blocked_device.is_empty() {
         return Ok(ActionSender::Cast);
     }
     let device = name("sender.blocked_device", &record.blocked_device)?;
-    Ok(ActionSender::Blocked { device, wait: Duration::from_millis(record.blocked_ms) })
+    Ok(ActionSender::Blocked {
+        device,
+        wait: Duration::from_millis(record.blocked_ms),
+    })
 }
 
 pub(super) fn assignment_to_wire(assignment: &Assignment) -> v1::AssignmentRecord {
-    v1::AssignmentRecord { tag: assignment.tag.to_string(), value: Some((&assignment.value).into()), revision: assignment.revision.0 }
+    v1::AssignmentRecord {
+        tag: assignment.tag.to_string(),
+        value: Some((&assignment.value).into()),
+        revision: assignment.revision.0,
+    }
 }
 
-pub(super) fn assignment_from_wire(record: v1::AssignmentRecord) -> Result<Assignment, ConvertError> {
+pub(super) fn assignment_from_wire(
+    record: v1::AssignmentRecord,
+) -> Result<Assignment, ConvertError> {
     Ok(Assignment {
         tag: name("assignments.tag", &record.tag)?,
         value: value_required("assignments.value", record.value)?,
@@ -104,16 +160,34 @@ pub(super) fn assignment_from_wire(record: v1::AssignmentRecord) -> Result<Assig
 
 pub(super) fn state_to_wire(state: &OperateState) -> v1::OperateStateRecord {
     v1::OperateStateRecord {
-        ramps: state.ramps.iter().map(|(tag, ramp)| ramp_to_wire(tag, ramp)).collect(),
-        selections: state.selections.iter().map(|(tag, selection)| selection_to_wire(tag, selection)).collect(),
+        ramps: state
+            .ramps
+            .iter()
+            .map(|(tag, ramp)| ramp_to_wire(tag, ramp))
+            .collect(),
+        selections: state
+            .selections
+            .iter()
+            .map(|(tag, selection)| selection_to_wire(tag, selection))
+            .collect(),
     }
 }
 
-pub(super) fn state_from_wire(record: Option<v1::OperateStateRecord>) -> Result<OperateState, ConvertError> {
+pub(super) fn state_from_wire(
+    record: Option<v1::OperateStateRecord>,
+) -> Result<OperateState, ConvertError> {
     let record = record.unwrap_or_default();
     Ok(OperateState {
-        ramps: record.ramps.into_iter().map(ramp_from_wire).collect::<Result<_, _>>()?,
-        selections: record.selections.into_iter().map(selection_from_wire).collect::<Result<_, _>>()?,
+        ramps: record
+            .ramps
+            .into_iter()
+            .map(ramp_from_wire)
+            .collect::<Result<_, _>>()?,
+        selections: record
+            .selections
+            .into_iter()
+            .map(selection_from_wire)
+            .collect::<Result<_, _>>()?,
     })
 }
 
@@ -149,7 +223,9 @@ fn progress_to_wire(progress: &RampProgress) -> Progress {
         RampProgress::Started(value) => Progress::Started(value.into()),
         RampProgress::Paused(value) => Progress::Held(value.into()),
         RampProgress::Resumed(value) => Progress::Resumed(value.into()),
-        RampProgress::Stopped(at) => Progress::Stopped(v1::RampStopped { at: at.as_ref().map(Into::into) }),
+        RampProgress::Stopped(at) => Progress::Stopped(v1::RampStopped {
+            at: at.as_ref().map(Into::into),
+        }),
     }
 }
 
@@ -182,8 +258,8 @@ fn ramp_to_wire(tag: &TagPath, ramp: &Ramp) -> v1::RampRecord {
 }
 
 fn ramp_from_wire(record: v1::RampRecord) -> Result<(TagPath, Ramp), ConvertError> {
-    let state =
-        ramp_state_from_wire(record.state()).ok_or_else(|| ConvertError::new("ramps.state", "the ramp state is missing or unknown"))?;
+    let state = ramp_state_from_wire(record.state())
+        .ok_or_else(|| ConvertError::new("ramps.state", "the ramp state is missing or unknown"))?;
     let started = Timestamp(record.started_unix_ns);
     let ramp = Ramp {
         command: command_id("ramps.command_id", &record.command_id)?,

@@ -8,19 +8,37 @@ use labkeeper_proto::v1;
 use std::time::Duration;
 
 fn work_from_wire(text: &str) -> Result<Work, ConvertError> {
-    Work::parse(text).ok_or_else(|| ConvertError::new("work", "it must name a program, an actor, a restore or a ramp"))
+    Work::parse(text).ok_or_else(|| {
+        ConvertError::new(
+            "work",
+            "it must name a program, an actor, a restore or a ramp",
+        )
+    })
 }
 
 pub(super) fn check_to_wire(check: &OutageCheck) -> v1::OutageCheckRecord {
-    v1::OutageCheckRecord { work: check.work.to_string(), index: check.index, problem: check.problem.clone() }
+    v1::OutageCheckRecord {
+        work: check.work.to_string(),
+        index: check.index,
+        problem: check.problem.clone(),
+    }
 }
 
 pub(super) fn check_from_wire(record: v1::OutageCheckRecord) -> Result<LogCommand, ConvertError> {
-    Ok(LogCommand::ReportOutageCheck(OutageCheck { work: work_from_wire(&record.work)?, index: record.index, problem: record.problem }))
+    Ok(LogCommand::ReportOutageCheck(OutageCheck {
+        work: work_from_wire(&record.work)?,
+        index: record.index,
+        problem: record.problem,
+    }))
 }
 
-pub(super) fn resolve_from_wire(record: v1::ResolveOutageRecord) -> Result<LogCommand, ConvertError> {
-    let operation = Operation::ResolveOutage { work: work_from_wire(&record.work)?, resume: record.resume };
+pub(super) fn resolve_from_wire(
+    record: v1::ResolveOutageRecord,
+) -> Result<LogCommand, ConvertError> {
+    let operation = Operation::ResolveOutage {
+        work: work_from_wire(&record.work)?,
+        resume: record.resume,
+    };
     Ok(operation.into_command(RequestOrigin::new(record.actor, record.reason)))
 }
 
@@ -30,7 +48,10 @@ pub(super) fn outages_to_wire(outages: &Outages) -> Vec<v1::OutageRecord> {
         let (paused, continued_after_ns) = match &outage.state {
             OutageState::Checking => (None, None),
             OutageState::Paused(cause) => (Some(cause), None),
-            OutageState::Continued(length) => (None, Some(u64::try_from(length.as_nanos()).unwrap_or(u64::MAX))),
+            OutageState::Continued(length) => (
+                None,
+                Some(u64::try_from(length.as_nanos()).unwrap_or(u64::MAX)),
+            ),
         };
         records.push(v1::OutageRecord {
             work: work.to_string(),
@@ -52,28 +73,60 @@ pub(super) fn program_commands_to_wire(outages: &Outages) -> Vec<v1::ProgramComm
     for (device, sent) in &outages.programs {
         for (tag, id) in &sent.commands {
             let (device, run) = (device.to_string(), sent.run.clone());
-            records.push(v1::ProgramCommandRecord { device, run, tag: tag.to_string(), command_id: id.0.to_vec() });
+            records.push(v1::ProgramCommandRecord {
+                device,
+                run,
+                tag: tag.to_string(),
+                command_id: id.0.to_vec(),
+            });
         }
     }
     records
 }
 
-pub(super) fn state_from_wire(records: Vec<v1::OutageRecord>, commands: Vec<v1::ProgramCommandRecord>) -> Result<Outages, ConvertError> {
+pub(super) fn state_from_wire(
+    records: Vec<v1::OutageRecord>,
+    commands: Vec<v1::ProgramCommandRecord>,
+) -> Result<Outages, ConvertError> {
     let mut outages = Outages::default();
     for record in records {
-        let v1::OutageRecord { work, id, since_unix_ns, waits_stopped_unix_ns, index, follows_restart, .. } = record;
+        let v1::OutageRecord {
+            work,
+            id,
+            since_unix_ns,
+            waits_stopped_unix_ns,
+            index,
+            follows_restart,
+            ..
+        } = record;
         let state = match (record.paused, record.continued_after_ns) {
-            (Some(cause), _) => OutageState::Paused(Message::from_stored(cause, record.paused_has_id)),
+            (Some(cause), _) => {
+                OutageState::Paused(Message::from_stored(cause, record.paused_has_id))
+            }
             (None, Some(length)) => OutageState::Continued(Duration::from_nanos(length)),
             (None, None) => OutageState::Checking,
         };
         let (since, waits_stopped) = (Timestamp(since_unix_ns), Timestamp(waits_stopped_unix_ns));
-        outages.work.insert(work_from_wire(&work)?, Outage { id, since, waits_stopped, index, follows_restart, state });
+        outages.work.insert(
+            work_from_wire(&work)?,
+            Outage {
+                id,
+                since,
+                waits_stopped,
+                index,
+                follows_restart,
+                state,
+            },
+        );
     }
     for record in commands {
-        let device = Name::new(&record.device).map_err(|error| ConvertError::new("device", error.to_string()))?;
+        let device = Name::new(&record.device)
+            .map_err(|error| ConvertError::new("device", error.to_string()))?;
         let sent = outages.programs.entry(device).or_default();
-        sent.commands.insert(tag_path("tag", &record.tag)?, command_id("command_id", &record.command_id)?);
+        sent.commands.insert(
+            tag_path("tag", &record.tag)?,
+            command_id("command_id", &record.command_id)?,
+        );
         sent.run = record.run;
     }
     Ok(outages)
@@ -89,27 +142,67 @@ mod tests {
 
     #[test]
     fn records_round_trip_and_need_level_four() {
-        let (device, tag, id) = (Name::new("anneal").expect("a name"), TagPath::parse("a/b/c").expect("a path"), CommandId([7; 16]));
+        let (device, tag, id) = (
+            Name::new("anneal").expect("a name"),
+            TagPath::parse("a/b/c").expect("a path"),
+            CommandId([7; 16]),
+        );
         let mut outages = Outages::default();
-        outages.programs.insert(device.clone(), ProgramCommands { run: "first".into(), commands: [(tag.clone(), id)].into() });
+        outages.programs.insert(
+            device.clone(),
+            ProgramCommands {
+                run: "first".into(),
+                commands: [(tag.clone(), id)].into(),
+            },
+        );
         for (work, state) in [
             (Work::Program(device), OutageState::Checking),
-            (Work::Restore(id), OutageState::Paused(labkeeper_model::msg!(outage_too_long, "5s"))),
+            (
+                Work::Restore(id),
+                OutageState::Paused(labkeeper_model::msg!(outage_too_long, "5s")),
+            ),
             (Work::Ramp(tag), OutageState::Continued(Duration::ZERO)),
         ] {
-            let check = LogCommand::ReportOutageCheck(OutageCheck { work: work.clone(), index: 3, problem: "off".into() });
-            let resolve = Operation::ResolveOutage { work: work.clone(), resume: true }.into_command(RequestOrigin::new("ann", "checked"));
+            let check = LogCommand::ReportOutageCheck(OutageCheck {
+                work: work.clone(),
+                index: 3,
+                problem: "off".into(),
+            });
+            let resolve = Operation::ResolveOutage {
+                work: work.clone(),
+                resume: true,
+            }
+            .into_command(RequestOrigin::new("ann", "checked"));
             for sent in [check, resolve] {
                 let bytes = command::encode(&sent);
-                assert_eq!(levels::required_level(&bytes).expect("known fields").level, FeatureLevel::Four);
+                assert_eq!(
+                    levels::required_level(&bytes).expect("known fields").level,
+                    FeatureLevel::Four
+                );
                 assert_eq!(command::decode(&bytes), Ok(sent));
             }
             outages.work.insert(
                 work,
-                Outage { id: "first".into(), since: Timestamp(5), waits_stopped: Timestamp(6), index: 3, follows_restart: true, state },
+                Outage {
+                    id: "first".into(),
+                    since: Timestamp(5),
+                    waits_stopped: Timestamp(6),
+                    index: 3,
+                    follows_restart: true,
+                    state,
+                },
             );
         }
-        let dump = Dump { feature_level: FeatureLevel::Four, outages, ..Dump::default() };
-        assert_eq!(snapshot::decode(&snapshot::encode(&dump)).expect("a snapshot").outages, dump.outages);
+        let dump = Dump {
+            feature_level: FeatureLevel::Four,
+            outages,
+            ..Dump::default()
+        };
+        assert_eq!(
+            snapshot::decode(&snapshot::encode(&dump))
+                .expect("a snapshot")
+                .outages,
+            dump.outages
+        );
     }
 }

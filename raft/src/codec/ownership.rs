@@ -1,6 +1,9 @@
 //! Encodes and decodes sessions, segment ownerships and takeovers.
 
-use labkeeper_machine::{Cooldown, Ownership, ReachReport, Session, TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy};
+use labkeeper_machine::{
+    Cooldown, Ownership, ReachReport, Session, TakeoverCause, TakeoverRecord, TakeoverReport,
+    Vacancy,
+};
 use labkeeper_model::{Epoch, LeaseTerms, NodeId, SessionId, Timestamp};
 use labkeeper_proto::convert::{ConvertError, required};
 use labkeeper_proto::{map_enum, v1};
@@ -27,16 +30,32 @@ map_enum! {
     Unspecified => None
 }
 
-/// Encodes lease terms. The nanosecond values cannot overflow, because each accepted duration is at most a minute.
+/// Encodes lease terms. The nanosecond values cannot overflow, because each accepted duration is at
+/// most a minute.
 pub(super) fn terms_to_wire(terms: &LeaseTerms) -> v1::LeaseTerms {
     let [renew_ns, lease_ns, guard_ns] = [terms.renew, terms.lease, terms.guard].map(nanos);
-    v1::LeaseTerms { renew_ns, lease_ns, guard_ns, drift_ppm: terms.drift_ppm }
+    v1::LeaseTerms {
+        renew_ns,
+        lease_ns,
+        guard_ns,
+        drift_ppm: terms.drift_ppm,
+    }
 }
 
 pub(super) fn terms_from_wire(terms: v1::LeaseTerms) -> LeaseTerms {
-    let v1::LeaseTerms { renew_ns, lease_ns, guard_ns, drift_ppm } = terms;
+    let v1::LeaseTerms {
+        renew_ns,
+        lease_ns,
+        guard_ns,
+        drift_ppm,
+    } = terms;
     let [renew, lease, guard] = [renew_ns, lease_ns, guard_ns].map(Duration::from_nanos);
-    LeaseTerms { renew, lease, guard, drift_ppm }
+    LeaseTerms {
+        renew,
+        lease,
+        guard,
+        drift_ppm,
+    }
 }
 
 /// Encodes sessions in order of node id.
@@ -54,7 +73,9 @@ pub(super) fn sessions_to_wire(sessions: &BTreeMap<NodeId, Session>) -> Vec<v1::
     sessions.iter().map(record).collect()
 }
 
-pub(super) fn session_from_wire(record: v1::SessionRecord) -> Result<(NodeId, Session), ConvertError> {
+pub(super) fn session_from_wire(
+    record: v1::SessionRecord,
+) -> Result<(NodeId, Session), ConvertError> {
     let session = Session {
         id: SessionId(record.id),
         seq: record.seq,
@@ -87,7 +108,9 @@ pub(super) fn ownership_to_wire(segment: &str, ownership: Ownership) -> v1::Owne
 }
 
 /// Decodes an ownership. In snapshot format 1, an ownership has no session.
-pub(super) fn ownership_from_wire(record: v1::OwnershipRecord) -> Result<(String, Ownership), ConvertError> {
+pub(super) fn ownership_from_wire(
+    record: v1::OwnershipRecord,
+) -> Result<(String, Ownership), ConvertError> {
     let vacancy = |record: v1::VacancyRecord| {
         Ok::<_, ConvertError>(Vacancy {
             from: NodeId(record.from_id),
@@ -143,7 +166,9 @@ pub(super) fn takeover_to_wire(record: &TakeoverRecord) -> v1::TakeoverRecord {
     }
 }
 
-pub(super) fn takeover_from_wire(record: v1::TakeoverRecord) -> Result<Arc<TakeoverRecord>, ConvertError> {
+pub(super) fn takeover_from_wire(
+    record: v1::TakeoverRecord,
+) -> Result<Arc<TakeoverRecord>, ConvertError> {
     Ok(Arc::new(TakeoverRecord {
         segment: record.segment,
         from: node(record.from_id),
@@ -160,8 +185,14 @@ pub(super) fn takeover_from_wire(record: v1::TakeoverRecord) -> Result<Arc<Takeo
 }
 
 /// Encodes the nodes' reachability reports, ordered by segment and node.
-pub(super) fn reach_reports_to_wire(reports: &BTreeMap<String, BTreeMap<NodeId, ReachReport>>) -> Vec<v1::ReachRecord> {
-    let flattened = reports.iter().flat_map(|(segment, reports)| reports.iter().map(move |(node, report)| (segment, node, report)));
+pub(super) fn reach_reports_to_wire(
+    reports: &BTreeMap<String, BTreeMap<NodeId, ReachReport>>,
+) -> Vec<v1::ReachRecord> {
+    let flattened = reports.iter().flat_map(|(segment, reports)| {
+        reports
+            .iter()
+            .map(move |(node, report)| (segment, node, report))
+    });
     let record = |(segment, node, report): (&String, &NodeId, &ReachReport)| v1::ReachRecord {
         segment: segment.clone(),
         node_id: node.0,
@@ -173,21 +204,49 @@ pub(super) fn reach_reports_to_wire(reports: &BTreeMap<String, BTreeMap<NodeId, 
     flattened.map(record).collect()
 }
 
-pub(super) fn reach_reports_from_wire(records: Vec<v1::ReachRecord>) -> BTreeMap<String, BTreeMap<NodeId, ReachReport>> {
+pub(super) fn reach_reports_from_wire(
+    records: Vec<v1::ReachRecord>,
+) -> BTreeMap<String, BTreeMap<NodeId, ReachReport>> {
     let mut reports: BTreeMap<String, BTreeMap<NodeId, ReachReport>> = BTreeMap::new();
-    for v1::ReachRecord { segment, node_id, reached, of, at_unix_ns, since_unix_ns } in records {
-        let report = ReachReport { reached, total: of, at: Timestamp(at_unix_ns), since: Timestamp(since_unix_ns) };
-        reports.entry(segment).or_default().insert(NodeId(node_id), report);
+    for v1::ReachRecord {
+        segment,
+        node_id,
+        reached,
+        of,
+        at_unix_ns,
+        since_unix_ns,
+    } in records
+    {
+        let report = ReachReport {
+            reached,
+            total: of,
+            at: Timestamp(at_unix_ns),
+            since: Timestamp(since_unix_ns),
+        };
+        reports
+            .entry(segment)
+            .or_default()
+            .insert(NodeId(node_id), report);
     }
     reports
 }
 
 pub(super) fn cooldown_to_wire(segment: &str, cooldown: &Cooldown) -> v1::CooldownRecord {
-    v1::CooldownRecord { segment: segment.to_owned(), moved_unix_ns: cooldown.moved.0, rest_ns: nanos(cooldown.duration) }
+    v1::CooldownRecord {
+        segment: segment.to_owned(),
+        moved_unix_ns: cooldown.moved.0,
+        rest_ns: nanos(cooldown.duration),
+    }
 }
 
 pub(super) fn cooldown_from_wire(record: v1::CooldownRecord) -> (String, Cooldown) {
-    (record.segment, Cooldown { moved: Timestamp(record.moved_unix_ns), duration: Duration::from_nanos(record.rest_ns) })
+    (
+        record.segment,
+        Cooldown {
+            moved: Timestamp(record.moved_unix_ns),
+            duration: Duration::from_nanos(record.rest_ns),
+        },
+    )
 }
 
 fn cause_to_wire(cause: TakeoverCause) -> i32 {
@@ -195,8 +254,15 @@ fn cause_to_wire(cause: TakeoverCause) -> i32 {
 }
 
 fn cause_from_wire(field: &str, number: i32) -> Result<TakeoverCause, ConvertError> {
-    let decoded = v1::GrantCauseRecord::try_from(number).ok().and_then(cause_from_record);
-    decoded.ok_or_else(|| ConvertError::new(field, format!("{number} is not a cause that this version knows")))
+    let decoded = v1::GrantCauseRecord::try_from(number)
+        .ok()
+        .and_then(cause_from_record);
+    decoded.ok_or_else(|| {
+        ConvertError::new(
+            field,
+            format!("{number} is not a cause that this version knows"),
+        )
+    })
 }
 
 fn node(number: u64) -> Option<NodeId> {
@@ -208,8 +274,16 @@ fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-pub(super) fn confirmation_to_wire(node: NodeId, session: SessionId, version: u64) -> v1::ConfirmSite {
-    v1::ConfirmSite { node_id: node.0, session_id: session.0, version }
+pub(super) fn confirmation_to_wire(
+    node: NodeId,
+    session: SessionId,
+    version: u64,
+) -> v1::ConfirmSite {
+    v1::ConfirmSite {
+        node_id: node.0,
+        session_id: session.0,
+        version,
+    }
 }
 
 #[cfg(test)]
@@ -229,8 +303,13 @@ mod tests {
     fn session_with_a_lapse_matches_golden_bytes() {
         use prost::Message as _;
         let golden: &[u8] = &[0x3a, 0, 0xd0, 0x0a, 5];
-        let (node, session) = session_from_wire(v1::SessionRecord::decode(golden).expect("a record")).expect("a session");
+        let (node, session) =
+            session_from_wire(v1::SessionRecord::decode(golden).expect("a record"))
+                .expect("a session");
         assert_eq!(session.lapse, Duration::from_nanos(5));
-        assert_eq!(sessions_to_wire(&BTreeMap::from([(node, session)]))[0].encode_to_vec(), golden);
+        assert_eq!(
+            sessions_to_wire(&BTreeMap::from([(node, session)]))[0].encode_to_vec(),
+            golden
+        );
     }
 }

@@ -1,6 +1,8 @@
-//! Encodes and decodes a large protobuf message in pieces, so that it is never in memory as one generated type (ADR 0073).
+//! Encodes and decodes a large protobuf message in pieces, so that it is never in memory as one
+//! generated type (ADR 0073).
 //!
-//! Concatenated messages decode as one message. Pieces in the order of their field numbers give the bytes of the generated code.
+//! Concatenated messages decode as one message. Pieces in the order of their field numbers give the
+//! bytes of the generated code.
 
 use super::CodecError;
 use labkeeper_proto::convert::ConvertError;
@@ -11,7 +13,11 @@ use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_va
 pub(crate) type Sink<'s> = dyn FnMut(&[u8]) + 's;
 
 /// Writes a field for each message.
-pub(super) fn write_repeated(sink: &mut Sink<'_>, number: u32, messages: impl Iterator<Item = impl Message>) {
+pub(super) fn write_repeated(
+    sink: &mut Sink<'_>,
+    number: u32,
+    messages: impl Iterator<Item = impl Message>,
+) {
     let mut buffer: Vec<u8> = Vec::new();
     for message in messages {
         buffer.clear();
@@ -20,7 +26,8 @@ pub(super) fn write_repeated(sink: &mut Sink<'_>, number: u32, messages: impl It
     }
 }
 
-/// Writes a field whose message is itself written in pieces. `write` runs twice, because the length comes first.
+/// Writes a field whose message is itself written in pieces. `write` runs twice, because the length
+/// comes first.
 pub(super) fn write_nested(sink: &mut Sink<'_>, number: u32, write: impl Fn(&mut Sink<'_>)) {
     let mut length = 0;
     write(&mut |piece: &[u8]| length += piece.len());
@@ -47,7 +54,8 @@ pub(crate) fn take_fields_below<'m>(message: &mut &'m [u8], number: u32) -> &'m 
     &whole[..whole.len() - rest.len()]
 }
 
-/// Decodes a message without the length-delimited fields that have these numbers. Returns their payloads beside it, still encoded.
+/// Decodes a message without the length-delimited fields that have these numbers. Returns their
+/// payloads beside it, still encoded.
 pub(crate) fn decode_except<M: Message + Default, const N: usize>(
     mut bytes: &[u8],
     numbers: [u32; N],
@@ -55,9 +63,13 @@ pub(crate) fn decode_except<M: Message + Default, const N: usize>(
     let mut message = M::default();
     let mut payloads = numbers.map(|_| Payloads::new());
     while !bytes.is_empty() {
-        let (number, payload, after) =
-            split_first_field(bytes).ok_or_else(|| ConvertError::new("message", "a field is truncated or malformed"))?;
-        match numbers.iter().position(|excepted| *excepted == number).zip(payload) {
+        let (number, payload, after) = split_first_field(bytes)
+            .ok_or_else(|| ConvertError::new("message", "a field is truncated or malformed"))?;
+        match numbers
+            .iter()
+            .position(|excepted| *excepted == number)
+            .zip(payload)
+        {
             Some((position, payload)) => payloads[position].push(payload),
             None => message.merge(&bytes[..bytes.len() - after.len()])?,
         }
@@ -82,5 +94,9 @@ pub(super) fn split_first_field(mut bytes: &[u8]) -> Option<SplitField<'_>> {
         WireType::StartGroup | WireType::EndGroup => return None,
     };
     let (payload, after) = bytes.split_at_checked(length)?;
-    Some((number, matches!(wire_type, WireType::LengthDelimited).then_some(payload), after))
+    Some((
+        number,
+        matches!(wire_type, WireType::LengthDelimited).then_some(payload),
+        after,
+    ))
 }

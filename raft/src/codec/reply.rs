@@ -1,4 +1,5 @@
-//! Encodes and decodes the state machine's replies, which the leader returns to the node that proposed a command.
+//! Encodes and decodes the state machine's replies, which the leader returns to the node that
+//! proposed a command.
 
 use super::CodecError;
 use super::command::value_required;
@@ -20,8 +21,15 @@ pub fn encode(reply: &Result<Reply, Rejection>) -> Bytes {
         Ok(Reply::SiteVersion(version)) => Kind::SiteVersion(*version),
         Ok(Reply::Command(command)) => {
             // The proposer may run a released version, which knows no ids.
-            let error_message = command.error.as_ref().map_or_else(String::new, |(_, message)| message.to_string());
-            Kind::Command(v1::CommandStateRecord { error_message, error_message_has_id: false, ..command_to_wire(command) })
+            let error_message = command
+                .error
+                .as_ref()
+                .map_or_else(String::new, |(_, message)| message.to_string());
+            Kind::Command(v1::CommandStateRecord {
+                error_message,
+                error_message_has_id: false,
+                ..command_to_wire(command)
+            })
         }
         Ok(Reply::Reported { refused }) => Kind::RefusedReports(*refused),
         Ok(Reply::Session(id)) => Kind::SessionId(id.0),
@@ -51,7 +59,11 @@ pub fn decode(bytes: &[u8]) -> Result<Result<Reply, Rejection>, CodecError> {
         Kind::Expired(ended) => Reply::Expired { ended },
         Kind::Rejected(rejected) => {
             let problems = rejected.problems.into_iter().map(Into::into).collect();
-            return Ok(Err(Rejection { code: error_code("rejected.code", rejected.code)?, message: rejected.message.into(), problems }));
+            return Ok(Err(Rejection {
+                code: error_code("rejected.code", rejected.code)?,
+                message: rejected.message.into(),
+                problems,
+            }));
         }
     }))
 }
@@ -70,9 +82,18 @@ pub(super) fn command_to_wire(command: &TagCommand) -> v1::CommandStateRecord {
         reason: command.reason.clone(),
         log_index: command.log_index,
         steps: command.steps.iter().map(Into::into).collect(),
-        error_code: command.error.as_ref().map_or(0, |(code, _)| code.number().into()),
-        error_message: command.error.as_ref().map_or_else(String::new, |(_, message)| message.as_stored().to_owned()),
-        error_message_has_id: command.error.as_ref().is_some_and(|(_, message)| message.has_id()),
+        error_code: command
+            .error
+            .as_ref()
+            .map_or(0, |(code, _)| code.number().into()),
+        error_message: command
+            .error
+            .as_ref()
+            .map_or_else(String::new, |(_, message)| message.as_stored().to_owned()),
+        error_message_has_id: command
+            .error
+            .as_ref()
+            .is_some_and(|(_, message)| message.has_id()),
         owner_id: command.owner.unwrap_or(NodeId(0)).0,
         is_action: command.kind == CommandKind::Action,
         ramp_per_s: command.ramp_per_s,
@@ -86,10 +107,15 @@ pub(super) fn command_to_wire(command: &TagCommand) -> v1::CommandStateRecord {
     }
 }
 
-pub(super) fn command_from_wire(command: v1::CommandStateRecord) -> Result<TagCommand, ConvertError> {
+pub(super) fn command_from_wire(
+    command: v1::CommandStateRecord,
+) -> Result<TagCommand, ConvertError> {
     let error = match command.error_code {
         0 => None,
-        number => Some((error_code("error_code", number)?, Message::from_stored(command.error_message, command.error_message_has_id))),
+        number => Some((
+            error_code("error_code", number)?,
+            Message::from_stored(command.error_message, command.error_message_has_id),
+        )),
     };
     Ok(TagCommand {
         id: command_id("id", &command.id)?,
@@ -102,10 +128,18 @@ pub(super) fn command_from_wire(command: v1::CommandStateRecord) -> Result<TagCo
         actor: command.actor,
         reason: command.reason,
         log_index: command.log_index,
-        steps: command.steps.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+        steps: command
+            .steps
+            .into_iter()
+            .map(TryInto::try_into)
+            .collect::<Result<_, _>>()?,
         error,
         owner: (command.owner_id != 0).then_some(NodeId(command.owner_id)),
-        kind: if command.is_action { CommandKind::Action } else { CommandKind::Setpoint },
+        kind: if command.is_action {
+            CommandKind::Action
+        } else {
+            CommandKind::Setpoint
+        },
         ramp_per_s: command.ramp_per_s,
         probe_before: value_opt(command.mark)?,
         dispatched_epoch: command.dispatched_epoch.map(Epoch),
@@ -122,7 +156,12 @@ pub(super) fn command_from_wire(command: v1::CommandStateRecord) -> Result<TagCo
 /// Decodes a field that holds a numeric error code.
 pub(super) fn error_code(field: &str, number: u32) -> Result<ErrorCode, ConvertError> {
     let code = u16::try_from(number).ok().and_then(ErrorCode::from_number);
-    code.ok_or_else(|| ConvertError::new(field, format!("{number} is not an error code that this version knows")))
+    code.ok_or_else(|| {
+        ConvertError::new(
+            field,
+            format!("{number} is not an error code that this version knows"),
+        )
+    })
 }
 
 #[cfg(test)]

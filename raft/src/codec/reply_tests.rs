@@ -14,7 +14,10 @@ fn record() -> TagCommand {
         actor: "ann".into(),
         reason: "warm up".into(),
         log_index: 1_234,
-        steps: CommandState::ALL.iter().map(|state| (*state, Timestamp(5))).collect(),
+        steps: CommandState::ALL
+            .iter()
+            .map(|state| (*state, Timestamp(5)))
+            .collect(),
         error: Some((ErrorCode::VerifyFailed, "wanted 5, got 4".into())),
         owner: Some(NodeId(3)),
         kind: labkeeper_machine::CommandKind::Setpoint,
@@ -39,12 +42,32 @@ fn every_reply_round_trips() {
     assert_round_trip(Ok(Reply::Expired { ended: true }));
     assert_round_trip(Ok(Reply::Expired { ended: false }));
     assert_round_trip(Ok(Reply::Command(Arc::new(record()))));
-    let (arguments, result, progress) = (r#"{"a":1}"#.to_owned(), "[2]".to_owned(), "half".to_owned());
+    let (arguments, result, progress) =
+        (r#"{"a":1}"#.to_owned(), "[2]".to_owned(), "half".to_owned());
     let device = labkeeper_model::Name::new("counter").expect("a name");
-    let sender = labkeeper_machine::ActionSender::Blocked { device, wait: std::time::Duration::from_secs(3) };
-    let call = labkeeper_machine::ActionCall { arguments, result, progress, stop_requested_by: Some("bob".to_owned()), sender };
-    assert_round_trip(Ok(Reply::Command(Arc::new(TagCommand { call, ..record() }))));
-    let bare = TagCommand { accepted: None, expected_revision: None, error: None, owner: None, steps: vec![], ..record() };
+    let sender = labkeeper_machine::ActionSender::Blocked {
+        device,
+        wait: std::time::Duration::from_secs(3),
+    };
+    let call = labkeeper_machine::ActionCall {
+        arguments,
+        result,
+        progress,
+        stop_requested_by: Some("bob".to_owned()),
+        sender,
+    };
+    assert_round_trip(Ok(Reply::Command(Arc::new(TagCommand {
+        call,
+        ..record()
+    }))));
+    let bare = TagCommand {
+        accepted: None,
+        expected_revision: None,
+        error: None,
+        owner: None,
+        steps: vec![],
+        ..record()
+    };
     assert_round_trip(Ok(Reply::Command(Arc::new(bare))));
 }
 
@@ -53,15 +76,30 @@ fn every_rejection_round_trips_with_its_problems() {
     for (code, ..) in ErrorCode::TABLE {
         assert_round_trip(Err(Rejection::new(*code, "why")));
     }
-    let problem = |severity| Problem { severity, path: vec!["devices".into()], message: "w".into(), remedy: "r".into() };
+    let problem = |severity| Problem {
+        severity,
+        path: vec!["devices".into()],
+        message: "w".into(),
+        remedy: "r".into(),
+    };
     let problems = vec![problem(Severity::Error), problem(Severity::Warning)];
-    assert_round_trip(Err(Rejection { code: ErrorCode::SiteInvalid, message: "no".into(), problems }));
+    assert_round_trip(Err(Rejection {
+        code: ErrorCode::SiteInvalid,
+        message: "no".into(),
+        problems,
+    }));
 }
 
 #[test]
 fn unknown_error_code_is_rejected() {
-    let rejected = v1::Rejected { code: 70_000, ..Default::default() };
-    let bytes = v1::ReplyRecord { kind: Some(Kind::Rejected(rejected)) }.encode_to_vec();
+    let rejected = v1::Rejected {
+        code: 70_000,
+        ..Default::default()
+    };
+    let bytes = v1::ReplyRecord {
+        kind: Some(Kind::Rejected(rejected)),
+    }
+    .encode_to_vec();
     assert!(decode(&bytes).is_err());
     assert!(decode(&[]).is_err());
 }

@@ -1,10 +1,12 @@
-//! Encodes and decodes the records of runs, and the requests about them. The API, the log and snapshots use the same messages.
+//! Encodes and decodes the records of runs, and the requests about them. The API, the log and
+//! snapshots use the same messages.
 
 use super::access::{caller_from_wire, caller_to_wire};
 use super::runs::device_from_wire;
 use labkeeper_machine::RequestOrigin;
 use labkeeper_machine::run_records::{
-    Parameter, Parameters, RunEdit, RunOp, RunQueue, RunRecord, RunRecords, RunReport, RunStart, RunState,
+    Parameter, Parameters, RunEdit, RunOp, RunQueue, RunRecord, RunRecords, RunReport, RunStart,
+    RunState,
 };
 use labkeeper_model::{CommandId, Message, Name, Timestamp, Value};
 use labkeeper_proto::convert::{ConvertError, command_id, name, required, uuid_parse};
@@ -24,7 +26,11 @@ pub(super) fn op_to_wire(op: &RunOp, actor: String, reason: String) -> v1::RunOp
             actor,
             reason,
         }),
-        RunOp::Stop { id } => Kind::Stop(v1::StopRunRequest { id: *id, actor, reason }),
+        RunOp::Stop { id } => Kind::Stop(v1::StopRunRequest {
+            id: *id,
+            actor,
+            reason,
+        }),
         RunOp::Edit(edit) => Kind::Edit(v1::EditRunRequest {
             id: edit.id,
             label: edit.label.clone(),
@@ -50,7 +56,11 @@ pub(super) fn op_to_wire(op: &RunOp, actor: String, reason: String) -> v1::RunOp
             message: report.message.clone(),
             actor,
         }),
-        RunOp::Delete { ids } => Kind::Delete(v1::DeleteRunsRequest { ids: ids.clone(), actor, reason }),
+        RunOp::Delete { ids } => Kind::Delete(v1::DeleteRunsRequest {
+            ids: ids.clone(),
+            actor,
+            reason,
+        }),
     };
     v1::RunOpRecord { kind: Some(kind) }
 }
@@ -64,28 +74,80 @@ pub fn op_from_wire(kind: Kind) -> Result<(RunOp, RequestOrigin), ConvertError> 
         Kind::Start(request) => {
             let start = RunStart {
                 request_id: CommandId(uuid_parse("request_id", &request.request_id)?),
-                program: (!request.program.is_empty()).then(|| device_from_wire(&request.program)).transpose()?,
+                program: (!request.program.is_empty())
+                    .then(|| device_from_wire(&request.program))
+                    .transpose()?,
                 label: request.label,
                 parameters: parameters_from_wire(request.parameters)?,
                 queue: request.queue,
                 segment: optional_name("segment", &request.segment)?,
                 code: request.code,
             };
-            (RunOp::Start(start), RequestOrigin::new(request.actor, request.reason))
+            (
+                RunOp::Start(start),
+                RequestOrigin::new(request.actor, request.reason),
+            )
         }
-        Kind::Stop(request) => (RunOp::Stop { id: request.id }, RequestOrigin::new(request.actor, request.reason)),
-        Kind::Edit(v1::EditRunRequest { id, label, parameters, position, actor, reason, .. }) => {
-            (RunOp::Edit(RunEdit { id, label, parameters: parameters_from_wire(parameters)?, position }), RequestOrigin::new(actor, reason))
-        }
-        Kind::SetPaused(v1::SetQueuePausedRequest { program, paused, actor, reason, .. }) => {
-            (RunOp::SetPaused { program: device_from_wire(&program)?, paused }, RequestOrigin::new(actor, reason))
-        }
-        Kind::Report(v1::ReportRunRequest { id, rows, parameters, warning, end, message, actor }) => {
-            let end = (!end.is_empty()).then(|| state_from_wire("end", &end)).transpose()?;
-            let report = RunReport { id, rows, parameters: parameters_from_wire(parameters)?, warning, end, message };
+        Kind::Stop(request) => (
+            RunOp::Stop { id: request.id },
+            RequestOrigin::new(request.actor, request.reason),
+        ),
+        Kind::Edit(v1::EditRunRequest {
+            id,
+            label,
+            parameters,
+            position,
+            actor,
+            reason,
+            ..
+        }) => (
+            RunOp::Edit(RunEdit {
+                id,
+                label,
+                parameters: parameters_from_wire(parameters)?,
+                position,
+            }),
+            RequestOrigin::new(actor, reason),
+        ),
+        Kind::SetPaused(v1::SetQueuePausedRequest {
+            program,
+            paused,
+            actor,
+            reason,
+            ..
+        }) => (
+            RunOp::SetPaused {
+                program: device_from_wire(&program)?,
+                paused,
+            },
+            RequestOrigin::new(actor, reason),
+        ),
+        Kind::Report(v1::ReportRunRequest {
+            id,
+            rows,
+            parameters,
+            warning,
+            end,
+            message,
+            actor,
+        }) => {
+            let end = (!end.is_empty())
+                .then(|| state_from_wire("end", &end))
+                .transpose()?;
+            let report = RunReport {
+                id,
+                rows,
+                parameters: parameters_from_wire(parameters)?,
+                warning,
+                end,
+                message,
+            };
             (RunOp::Report(report), RequestOrigin::new(actor, ""))
         }
-        Kind::Delete(request) => (RunOp::Delete { ids: request.ids }, RequestOrigin::new(request.actor, request.reason)),
+        Kind::Delete(request) => (
+            RunOp::Delete { ids: request.ids },
+            RequestOrigin::new(request.actor, request.reason),
+        ),
     })
 }
 
@@ -94,8 +156,15 @@ pub fn op_from_wire(kind: Kind) -> Result<(RunOp, RequestOrigin), ConvertError> 
 /// # Errors
 /// Fails if no state has this name.
 pub fn state_from_wire(field: &str, text: &str) -> Result<RunState, ConvertError> {
-    RunState::parse(text)
-        .ok_or_else(|| ConvertError::new(field, format!("must be one of {}", RunState::ALL.map(RunState::as_str).join(", "))))
+    RunState::parse(text).ok_or_else(|| {
+        ConvertError::new(
+            field,
+            format!(
+                "must be one of {}",
+                RunState::ALL.map(RunState::as_str).join(", ")
+            ),
+        )
+    })
 }
 
 fn text_of(name: Option<&Name>) -> String {
@@ -120,7 +189,10 @@ fn parameters_from_wire(wire: Vec<v1::RunParameter>) -> Result<Parameters, Conve
     for v1::RunParameter { name, value, unit } in wire {
         let value = Value::try_from(required("parameters.value", value)?)?;
         if name.is_empty() || parameters.insert(name, Parameter { value, unit }).is_some() {
-            return Err(ConvertError::new("parameters.name", "each parameter needs a name of its own"));
+            return Err(ConvertError::new(
+                "parameters.name",
+                "each parameter needs a name of its own",
+            ));
         }
     }
     Ok(parameters)
@@ -147,7 +219,11 @@ pub fn record_to_wire(record: &RunRecord) -> v1::RunRecord {
         ended_unix_ns: record.ended.map(|time| time.0),
         rows: record.rows,
         request_id: record.request_id.to_string(),
-        journal_id: if has_journal { record.request_id.to_string() } else { String::new() },
+        journal_id: if has_journal {
+            record.request_id.to_string()
+        } else {
+            String::new()
+        },
         position: 0,
         pause_cause: String::new(),
     }
@@ -155,7 +231,11 @@ pub fn record_to_wire(record: &RunRecord) -> v1::RunRecord {
 
 pub(super) fn records_to_stored(records: &RunRecords) -> impl Iterator<Item = v1::StoredRunRecord> {
     records.iter().map(|record| v1::StoredRunRecord {
-        record: Some(v1::RunRecord { message: record.message.as_stored().to_owned(), journal_id: String::new(), ..record_to_wire(record) }),
+        record: Some(v1::RunRecord {
+            message: record.message.as_stored().to_owned(),
+            journal_id: String::new(),
+            ..record_to_wire(record)
+        }),
         message_has_id: record.message.has_id(),
         request_hash: record.request_hash,
         caller: record.caller.as_ref().map(caller_to_wire),
@@ -168,7 +248,10 @@ pub(super) fn queues_to_stored(records: &RunRecords) -> Vec<v1::RunQueueRecord> 
         program: program.to_string(),
         current: queue.current,
         waiting: queue.waiting.clone(),
-        pause: queue.pause.as_ref().map(|cause| cause.as_stored().to_owned()),
+        pause: queue
+            .pause
+            .as_ref()
+            .map(|cause| cause.as_stored().to_owned()),
         pause_has_id: queue.pause.as_ref().is_some_and(Message::has_id),
         last_start: queue.last_start.map(|id| id.0.to_vec()),
     };
@@ -180,13 +263,45 @@ pub(super) fn state_from_stored(
     records: Vec<v1::StoredRunRecord>,
     queues: Vec<v1::RunQueueRecord>,
 ) -> Result<RunRecords, ConvertError> {
-    let deadlines = records.iter().filter_map(|stored| Some((stored.record.as_ref()?.id, Timestamp(stored.deadline_unix_ns?)))).collect();
-    let mut table = RunRecords::new(last_id, records.into_iter().map(record_from_stored).collect::<Result<Vec<RunRecord>, _>>()?);
+    let deadlines = records
+        .iter()
+        .filter_map(|stored| {
+            Some((
+                stored.record.as_ref()?.id,
+                Timestamp(stored.deadline_unix_ns?),
+            ))
+        })
+        .collect();
+    let mut table = RunRecords::new(
+        last_id,
+        records
+            .into_iter()
+            .map(record_from_stored)
+            .collect::<Result<Vec<RunRecord>, _>>()?,
+    );
     table.deadlines = deadlines;
-    for v1::RunQueueRecord { program, current, waiting, pause, pause_has_id, last_start } in queues {
+    for v1::RunQueueRecord {
+        program,
+        current,
+        waiting,
+        pause,
+        pause_has_id,
+        last_start,
+    } in queues
+    {
         let pause = pause.map(|cause| Message::from_stored(cause, pause_has_id));
-        let last_start = last_start.map(|id| command_id("run_queues.last_start", &id)).transpose()?;
-        table.queues.insert(name("run_queues.program", &program)?, RunQueue { current, waiting, pause, last_start });
+        let last_start = last_start
+            .map(|id| command_id("run_queues.last_start", &id))
+            .transpose()?;
+        table.queues.insert(
+            name("run_queues.program", &program)?,
+            RunQueue {
+                current,
+                waiting,
+                pause,
+                last_start,
+            },
+        );
     }
     Ok(table)
 }

@@ -1,4 +1,5 @@
-//! Encodes and decodes the run journals of programs. The API, the log and snapshots use the same messages.
+//! Encodes and decodes the run journals of programs. The API, the log and snapshots use the same
+//! messages.
 
 use super::pieces::{Sink, take_fields_below, write_repeated};
 use labkeeper_machine::runs::{Run, RunAppend, RunEnd, RunStep};
@@ -25,18 +26,44 @@ pub(super) fn append_to_wire(append: &RunAppend, actor: String) -> v1::AppendRun
 ///
 /// # Errors
 /// Fails if the device's name is malformed.
-pub fn append_from_wire(request: v1::AppendRunRequest) -> Result<(RunAppend, String), ConvertError> {
-    let v1::AppendRunRequest { device, run, attempt, writer, code, step, end, actor } = request;
+pub fn append_from_wire(
+    request: v1::AppendRunRequest,
+) -> Result<(RunAppend, String), ConvertError> {
+    let v1::AppendRunRequest {
+        device,
+        run,
+        attempt,
+        writer,
+        code,
+        step,
+        end,
+        actor,
+    } = request;
     let step = step.map(step_from_wire);
-    Ok((RunAppend { device: device_from_wire(&device)?, run, attempt, writer, code, step, end: end.map(end_from_wire) }, actor))
+    Ok((
+        RunAppend {
+            device: device_from_wire(&device)?,
+            run,
+            attempt,
+            writer,
+            code,
+            step,
+            end: end.map(end_from_wire),
+        },
+        actor,
+    ))
 }
 
-/// Parses `segment/device` or a device's name. Device names are unique in a site, so the segment is ignored.
+/// Parses `segment/device` or a device's name. Device names are unique in a site, so the segment is
+/// ignored.
 ///
 /// # Errors
 /// Fails if the name is malformed.
 pub fn device_from_wire(text: &str) -> Result<Name, ConvertError> {
-    name("device", text.split_once('/').map_or(text, |(_, device)| device))
+    name(
+        "device",
+        text.split_once('/').map_or(text, |(_, device)| device),
+    )
 }
 
 /// Encodes a run with all the steps that it contains.
@@ -58,19 +85,52 @@ pub fn run_to_wire(device: &Name, run: &Run) -> v1::ProgramRun {
 /// Writes a `v1::ProgramRun`, one step at a time.
 pub(super) fn write_run(device: &Name, run: &Run, sink: &mut Sink<'_>) {
     const STEPS_FIELD: u32 = 7;
-    let without_steps = run_to_wire(device, &Run { steps: vec![], ..run.clone() }).encode_to_vec();
+    let without_steps = run_to_wire(
+        device,
+        &Run {
+            steps: vec![],
+            ..run.clone()
+        },
+    )
+    .encode_to_vec();
     let mut rest = without_steps.as_slice();
     sink(take_fields_below(&mut rest, STEPS_FIELD));
-    write_repeated(sink, STEPS_FIELD, run.steps.iter().map(|step| step_to_wire(step)));
+    write_repeated(
+        sink,
+        STEPS_FIELD,
+        run.steps.iter().map(|step| step_to_wire(step)),
+    );
     sink(rest);
 }
 
 pub(super) fn run_from_wire(record: v1::ProgramRun) -> Result<(Name, Run), ConvertError> {
-    let v1::ProgramRun { device, id, attempt, writer, code, started_unix_ns, steps, end, full } = record;
-    let steps: Vec<Arc<RunStep>> = steps.into_iter().map(|step| Arc::new(step_from_wire(step))).collect();
+    let v1::ProgramRun {
+        device,
+        id,
+        attempt,
+        writer,
+        code,
+        started_unix_ns,
+        steps,
+        end,
+        full,
+    } = record;
+    let steps: Vec<Arc<RunStep>> = steps
+        .into_iter()
+        .map(|step| Arc::new(step_from_wire(step)))
+        .collect();
     let bytes: usize = steps.iter().map(|step| step.bytes()).sum();
-    let run =
-        Run { id, attempt, writer, code, started: Timestamp(started_unix_ns), steps, bytes, is_full: full, end: end.map(end_from_wire) };
+    let run = Run {
+        id,
+        attempt,
+        writer,
+        code,
+        started: Timestamp(started_unix_ns),
+        steps,
+        bytes,
+        is_full: full,
+        end: end.map(end_from_wire),
+    };
     Ok((name("runs.device", &device)?, run))
 }
 
@@ -107,11 +167,21 @@ fn step_from_wire(step: v1::RunStep) -> RunStep {
 }
 
 fn end_to_wire(end: &RunEnd) -> v1::RunEnd {
-    v1::RunEnd { state: end.state.clone(), message: end.message.clone(), traceback: end.traceback.clone(), time_unix_ns: end.time.0 }
+    v1::RunEnd {
+        state: end.state.clone(),
+        message: end.message.clone(),
+        traceback: end.traceback.clone(),
+        time_unix_ns: end.time.0,
+    }
 }
 
 fn end_from_wire(end: v1::RunEnd) -> RunEnd {
-    RunEnd { state: end.state, message: end.message, traceback: end.traceback, time: Timestamp(end.time_unix_ns) }
+    RunEnd {
+        state: end.state,
+        message: end.message,
+        traceback: end.traceback,
+        time: Timestamp(end.time_unix_ns),
+    }
 }
 
 #[cfg(test)]
@@ -137,18 +207,33 @@ mod tests {
     }
 
     fn end() -> Option<RunEnd> {
-        Some(RunEnd { state: "failed".into(), message: "KeyError".into(), traceback: "line 7".into(), time: Timestamp(8) })
+        Some(RunEnd {
+            state: "failed".into(),
+            message: "KeyError".into(),
+            traceback: "line 7".into(),
+            time: Timestamp(8),
+        })
     }
 
     #[test]
     fn append_round_trips_and_requires_level_3() {
         let device = device_from_wire("furnace/anneal").expect("a name");
-        let append =
-            RunAppend { device, run: "r".into(), attempt: 2, writer: "w".into(), code: "c".into(), step: Some(step()), end: end() };
+        let append = RunAppend {
+            device,
+            run: "r".into(),
+            attempt: 2,
+            writer: "w".into(),
+            code: "c".into(),
+            step: Some(step()),
+            end: end(),
+        };
         let original = Operation::AppendRun(append).into_command(RequestOrigin::new("ann", ""));
         let bytes = command::encode(&original);
         assert_eq!(command::decode(&bytes), Ok(original));
-        assert_eq!(levels::required_level(&bytes).map(|requirement| requirement.level), Ok(FeatureLevel::Three));
+        assert_eq!(
+            levels::required_level(&bytes).map(|requirement| requirement.level),
+            Ok(FeatureLevel::Three)
+        );
     }
 
     #[test]
@@ -165,7 +250,16 @@ mod tests {
             end: end(),
         };
         let runs = [(Name::new("anneal").expect("a name"), run)].into();
-        let dump = Dump { feature_level: FeatureLevel::Three, runs, ..Dump::default() };
-        assert_eq!(snapshot::decode(&snapshot::encode(&dump)).expect("a snapshot").runs, dump.runs);
+        let dump = Dump {
+            feature_level: FeatureLevel::Three,
+            runs,
+            ..Dump::default()
+        };
+        assert_eq!(
+            snapshot::decode(&snapshot::encode(&dump))
+                .expect("a snapshot")
+                .runs,
+            dump.runs
+        );
     }
 }

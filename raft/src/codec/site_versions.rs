@@ -42,8 +42,16 @@ mod tests {
     #[test]
     fn stored_format_does_not_change() {
         let golden = b"\x08\x07\x10\x03\x1a\x03ann\x22\x01r\x28\x01\x32\x03+ a\x38\x01\x42\x03\x0a\x01L\x4a\x01a";
-        let version = from_wire(v1::SiteVersionRecord::decode(&golden[..]).expect("a record")).expect("a version");
-        assert_eq!((version.number, version.is_from_browser, version.replaced.name.as_str()), (7, true, "L"));
+        let version = from_wire(v1::SiteVersionRecord::decode(&golden[..]).expect("a record"))
+            .expect("a version");
+        assert_eq!(
+            (
+                version.number,
+                version.is_from_browser,
+                version.replaced.name.as_str()
+            ),
+            (7, true, "L")
+        );
         assert_eq!(to_wire(&version).encode_to_vec(), golden);
     }
 }

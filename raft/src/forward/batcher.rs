@@ -4,8 +4,9 @@
 //!   submit --> queue of the current address --> one call for all waiting requests --> one response to each
 //! ```
 //!
-//! A request that finds a free slot is sent immediately. Batches form only while all slots are in use. A request is part of at most one
-//! call, and that call starts after the request was submitted. Callers apply their own deadlines.
+//! A request that finds a free slot is sent immediately. Batches form only while all slots are in
+//! use. A request is part of at most one call, and that call starts after the request was
+//! submitted. Callers apply their own deadlines.
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -13,7 +14,8 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// Capacity of a queue. It equals the number of client proposals that a node admits. Further callers wait for space.
+/// Capacity of a queue. It equals the number of client proposals that a node admits. Further
+/// callers wait for space.
 const QUEUE_LEN_MAX: usize = 4_096;
 
 type Waiting<Q, A> = (Q, oneshot::Sender<A>);
@@ -30,20 +32,32 @@ pub(super) struct Limits {
 /// Batches requests of type `Q`, whose responses have type `A`.
 pub(super) struct Batcher<Q, A> {
     limits: Limits,
-    /// The latest address and its queue. Each address gets a new queue, so calls to a frozen leader do not delay calls to its successor.
+    /// The latest address and its queue. Each address gets a new queue, so calls to a frozen leader
+    /// do not delay calls to its successor.
     current: Mutex<Option<(String, Queue<Q, A>)>>,
 }
 
 impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
     pub(super) fn new(limits: Limits) -> Self {
-        Self { limits, current: Mutex::new(None) }
+        Self {
+            limits,
+            current: Mutex::new(None),
+        }
     }
 
-    /// Submits a request and waits for its response. Returns `None` if `runtime` has stopped, or if the call returned too few responses.
+    /// Submits a request and waits for its response. Returns `None` if `runtime` has stopped, or if
+    /// the call returned too few responses.
     ///
-    /// `call` sends a batch to an address, and returns the responses in order. It runs on `runtime`. All callers must pass the same
-    /// function, because a queue keeps that of its first caller.
-    pub(super) async fn submit<F>(&self, runtime: &Handle, address: &str, request: Q, call: F) -> Option<A>
+    /// `call` sends a batch to an address, and returns the responses in order. It runs on
+    /// `runtime`. All callers must pass the same function, because a queue keeps that of its first
+    /// caller.
+    pub(super) async fn submit<F>(
+        &self,
+        runtime: &Handle,
+        address: &str,
+        request: Q,
+        call: F,
+    ) -> Option<A>
     where
         F: Fn(String, Vec<Q>) -> BoxFuture<'static, Vec<A>> + Send + 'static,
     {
@@ -71,14 +85,20 @@ impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
 }
 
 /// Sends the requests of one queue. Ends when the queue has been replaced and is empty.
-async fn run<Q, A, F>(address: String, mut queue: mpsc::Receiver<Waiting<Q, A>>, limits: Limits, call: F)
-where
+async fn run<Q, A, F>(
+    address: String,
+    mut queue: mpsc::Receiver<Waiting<Q, A>>,
+    limits: Limits,
+    call: F,
+) where
     A: Send + 'static,
     F: Fn(String, Vec<Q>) -> BoxFuture<'static, Vec<A>>,
 {
     let in_flight = Arc::new(Semaphore::new(limits.calls_max));
     loop {
-        let Ok(permit) = in_flight.clone().acquire_owned().await else { return };
+        let Ok(permit) = in_flight.clone().acquire_owned().await else {
+            return;
+        };
         let mut batch: Vec<Waiting<Q, A>> = vec![];
         if queue.recv_many(&mut batch, limits.requests_max).await == 0 {
             return;
@@ -91,8 +111,13 @@ where
     }
 }
 
-/// Delivers the responses of one call. Cancels the call when all of its callers have stopped waiting, which frees its slot.
-async fn finish<A>(call: BoxFuture<'static, Vec<A>>, mut replies: Vec<oneshot::Sender<A>>, permit: OwnedSemaphorePermit) {
+/// Delivers the responses of one call. Cancels the call when all of its callers have stopped
+/// waiting, which frees its slot.
+async fn finish<A>(
+    call: BoxFuture<'static, Vec<A>>,
+    mut replies: Vec<oneshot::Sender<A>>,
+    permit: OwnedSemaphorePermit,
+) {
     let responses = tokio::select! {
         biased;
         responses = call => responses,
@@ -130,7 +155,14 @@ mod tests {
     impl Fixture {
         fn new() -> Self {
             let (sender, calls) = mpsc::unbounded_channel();
-            Self { batcher: Arc::new(Batcher::new(Limits { calls_max: 1, requests_max: 2 })), sender, calls }
+            Self {
+                batcher: Arc::new(Batcher::new(Limits {
+                    calls_max: 1,
+                    requests_max: 2,
+                })),
+                sender,
+                calls,
+            }
         }
 
         /// Queues a request, and returns the future of its response.
@@ -142,19 +174,31 @@ mod tests {
                 async move { responses.await.unwrap_or_default() }.boxed()
             };
             let runtime = Handle::current();
-            let mut response = async move { batcher.submit(&runtime, address, request, call).await }.boxed();
-            assert!(response.as_mut().now_or_never().is_none(), "the call has not started");
+            let mut response =
+                async move { batcher.submit(&runtime, address, request, call).await }.boxed();
+            assert!(
+                response.as_mut().now_or_never().is_none(),
+                "the call has not started"
+            );
             response
         }
 
-        async fn expect_call(&mut self, address: &str, requests: &[u32]) -> oneshot::Sender<Vec<u32>> {
-            let call = tokio::time::timeout(Duration::from_secs(30), self.calls.recv()).await.expect("a call").expect("an open channel");
+        async fn expect_call(
+            &mut self,
+            address: &str,
+            requests: &[u32],
+        ) -> oneshot::Sender<Vec<u32>> {
+            let call = tokio::time::timeout(Duration::from_secs(30), self.calls.recv())
+                .await
+                .expect("a call")
+                .expect("an open channel");
             assert_eq!((call.0.as_str(), call.1.as_slice()), (address, requests));
             call.2
         }
     }
 
-    /// A linearizable read depends on this: a confirmation that started before the read may miss a commit.
+    /// A linearizable read depends on this: a confirmation that started before the read may miss a
+    /// commit.
     #[tokio::test]
     async fn requests_during_a_call_share_a_later_call() {
         let mut fixture = Fixture::new();
@@ -162,10 +206,21 @@ mod tests {
         let first_call = fixture.expect_call("a", &[1]).await;
         let later = [2, 3, 4].map(|request| fixture.submit("a", request));
         first_call.send(vec![10]).expect("a caller is waiting");
-        fixture.expect_call("a", &[2, 3]).await.send(vec![20, 30]).expect("a caller is waiting");
-        fixture.expect_call("a", &[4]).await.send(vec![]).expect("a caller is waiting");
+        fixture
+            .expect_call("a", &[2, 3])
+            .await
+            .send(vec![20, 30])
+            .expect("a caller is waiting");
+        fixture
+            .expect_call("a", &[4])
+            .await
+            .send(vec![])
+            .expect("a caller is waiting");
         assert_eq!(first.await, Some(10));
-        assert_eq!(futures::future::join_all(later).await, [Some(20), Some(30), None]);
+        assert_eq!(
+            futures::future::join_all(later).await,
+            [Some(20), Some(30), None]
+        );
     }
 
     #[tokio::test]

@@ -1,4 +1,5 @@
-//! Keeps a node's keys in step with the site: compares the replicated state with the keyring, and acts on the difference.
+//! Keeps a node's keys in step with the site: compares the replicated state with the keyring, and
+//! acts on the difference.
 //!
 //! ```text
 //!   register the node's key ──► fetch missing CAs ──► persist the step ──► report the step in the log
@@ -19,20 +20,21 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Interval between checks of the state, which take microseconds each. A removed node is still served for up to this long, and each step of
-/// a key change takes about this long.
+/// Interval between checks of the state, which take microseconds each. A removed node is still
+/// served for up to this long, and each step of a key change takes about this long.
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between checks of certificates and idle connections.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout for another node's response. It is long enough for a connection across a continent, including the handshake.
+/// Timeout for another node's response. It is long enough for a connection across a continent,
+/// including the handshake.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a failure must last before it is logged. Short failures are normal: other nodes may be one poll behind, and a certificate file
-/// is replaced before its key file.
+/// How long a failure must last before it is logged. Short failures are normal: other nodes may be
+/// one poll behind, and a certificate file is replaced before its key file.
 const WARN_AFTER: Duration = Duration::from_secs(3);
 
 impl Cluster {
-    /// Maintains this node's keys, and never returns. Do not run it on the consensus runtime, because it blocks on the state and on the
-    /// disk.
+    /// Maintains this node's keys, and never returns. Do not run it on the consensus runtime,
+    /// because it blocks on the state and on the disk.
     #[must_use]
     pub fn maintain_keys(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
@@ -48,10 +50,16 @@ impl Cluster {
                     sleep(MAINTENANCE_INTERVAL).await;
                 }
             };
-            let sync = run_periodically(STATE_POLL_INTERVAL, "cannot update this node's keys to match the site's", || self.sync_keys());
-            let record_auth = run_periodically(STATE_POLL_INTERVAL, "cannot record whether the site requires authentication", || async {
-                self.record_auth_required()
-            });
+            let sync = run_periodically(
+                STATE_POLL_INTERVAL,
+                "cannot update this node's keys to match the site's",
+                || self.sync_keys(),
+            );
+            let record_auth = run_periodically(
+                STATE_POLL_INTERVAL,
+                "cannot record whether the site requires authentication",
+                || async { self.record_auth_required() },
+            );
             tokio::join!(
                 refresh_members,
                 keep_connections_open,
@@ -69,46 +77,85 @@ impl Cluster {
     /// Checks that this node has its keys, if the site uses keys.
     ///
     /// # Errors
-    /// Fails if the keys are missing. The node must not run then, because it could authenticate neither nodes nor users.
+    /// Fails if the keys are missing. The node must not run then, because it could authenticate
+    /// neither nodes nor users.
     pub fn check_has_own_keys(&self) -> Result<(), KeyError> {
-        let Some(me) = self.identity().filter(|_| self.keyring().ca().is_none()) else { return Ok(()) };
-        // A node that joined after `cluster secure --undo` has no keys, but it replays entries from before it was a member.
-        let is_needed = |machine: &Machine| machine.keys().is_secured() && machine.nodes().contains_key(&me.node_id);
-        let needed = self.read(|machine| machine.keys().authorities.first().copied().filter(|_| is_needed(machine)));
-        // A single-node site is secured in one step. At that moment the node holds the CA, but does not use it yet.
+        let Some(me) = self.identity().filter(|_| self.keyring().ca().is_none()) else {
+            return Ok(());
+        };
+        // A node that joined after `cluster secure --undo` has no keys, but it replays entries from
+        // before it was a member.
+        let is_needed = |machine: &Machine| {
+            machine.keys().is_secured() && machine.nodes().contains_key(&me.node_id)
+        };
+        let needed = self.read(|machine| {
+            machine
+                .keys()
+                .authorities
+                .first()
+                .copied()
+                .filter(|_| is_needed(machine))
+        });
+        // A single-node site is secured in one step. At that moment the node holds the CA, but does
+        // not use it yet.
         if needed.is_some_and(|authority| !self.keyring().has_ca_key(Fingerprint(authority))) {
-            let message =
-                format!("{}: the site uses keys, but this node's keys are missing", self.shared.dir.path().join(FOLDER).display());
-            return Err(KeyError { code: ErrorCode::KeysUnusable, message });
+            let message = format!(
+                "{}: the site uses keys, but this node's keys are missing",
+                self.shared.dir.path().join(FOLDER).display()
+            );
+            return Err(KeyError {
+                code: ErrorCode::KeysUnusable,
+                message,
+            });
         }
         Ok(())
     }
 
-    /// Returns whether the site required authentication when this node last ran, even if the node's data has been moved aside since.
+    /// Returns whether the site required authentication when this node last ran, even if the node's
+    /// data has been moved aside since.
     #[must_use]
     pub fn was_auth_required(&self) -> bool {
         self.shared.dir.was_auth_required()
     }
 
-    /// Records in the data directory whether the site requires authentication. Stops the node if the state shows that its keys are missing.
+    /// Records in the data directory whether the site requires authentication. Stops the node if
+    /// the state shows that its keys are missing.
     fn record_auth_required(&self) -> Result<(), ClusterError> {
         if let Err(error) = self.check_has_own_keys() {
             self.report_fatal(error.code, &error.message);
         }
-        let Some(me) = self.identity().filter(|_| self.is_recovered()) else { return Ok(()) };
-        match self.read(|machine| machine.nodes().contains_key(&me.node_id).then(|| machine.requires_auth())) {
+        let Some(me) = self.identity().filter(|_| self.is_recovered()) else {
+            return Ok(());
+        };
+        match self.read(|machine| {
+            machine
+                .nodes()
+                .contains_key(&me.node_id)
+                .then(|| machine.requires_auth())
+        }) {
             Some(is_auth_required) if is_auth_required != self.was_auth_required() => {
-                Ok(run_blocking(|| self.shared.dir.set_auth_required(is_auth_required))?)
+                Ok(run_blocking(|| {
+                    self.shared.dir.set_auth_required(is_auth_required)
+                })?)
             }
             _ => Ok(()),
         }
     }
 
     pub(crate) async fn sync_keys(&self) -> Result<(), ClusterError> {
-        let (Some(me), keyring) = (self.identity(), self.keyring()) else { return Ok(()) };
+        let (Some(me), keyring) = (self.identity(), self.keyring()) else {
+            return Ok(());
+        };
         let node = me.node_id;
-        let current = self.read(|machine| machine.nodes().contains_key(&node).then(|| (machine.keys().clone(), machine.requires_auth())));
-        let Some((keys, is_auth_required)) = current else { return Ok(()) };
+        let current = self.read(|machine| {
+            machine
+                .nodes()
+                .contains_key(&node)
+                .then(|| (machine.keys().clone(), machine.requires_auth()))
+        });
+        let Some((keys, is_auth_required)) = current else {
+            return Ok(());
+        };
         if keyring.is_entering() && (node != FIRST_NODE_ID || is_auth_required) {
             run_blocking(|| keyring.set_entering(false))?;
         }
@@ -116,44 +163,86 @@ impl Cluster {
             keyring.end_setup();
         }
         // Either the log is being replayed, or there is nothing to do.
-        if keys.step < keyring.step() || keys.step == keyring.step() && !keys.awaited.contains(&node) {
+        if keys.step < keyring.step()
+            || keys.step == keyring.step() && !keys.awaited.contains(&node)
+        {
             return Ok(());
         }
         if keys.stage != KeyStage::Clear {
             let key = run_blocking(|| keyring.persist_key())?.0;
             match keys.node_keys.get(&node) {
-                None => self.propose_key_command(KeyCommand::RegisterNodeKey { node, key }).await?,
+                None => {
+                    self.propose_key_command(KeyCommand::RegisterNodeKey { node, key })
+                        .await?
+                }
                 Some(pinned_key) if *pinned_key == key => {}
                 Some(_) => {
                     let message = "the key that the site has registered for this node differs from the key in its data directory".into();
-                    return Err(ClusterError::Remote { code: ErrorCode::KeysUnusable, message });
+                    return Err(ClusterError::Remote {
+                        code: ErrorCode::KeysUnusable,
+                        message,
+                    });
                 }
             }
         }
         if keys.step > keyring.step() {
             let authorities: Vec<_> = keys.authorities.into_iter().map(Fingerprint).collect();
             self.fetch_cas(&authorities).await?;
-            let (speaks_tls, members_only) = (keys.stage >= KeyStage::Speaking, keys.stage >= KeyStage::Secure);
-            let policy = Policy { step: keys.step, authorities, speaks_tls, members_only };
+            let (speaks_tls, members_only) = (
+                keys.stage >= KeyStage::Speaking,
+                keys.stage >= KeyStage::Secure,
+            );
+            let policy = Policy {
+                step: keys.step,
+                authorities,
+                speaks_tls,
+                members_only,
+            };
             run_blocking(|| keyring.apply_policy(&policy, me.site_id, node, self.site_now()))?;
             self.refresh_member_list();
             let authority = keyring.ca().map(|ca| ca.fingerprint().to_string());
             tracing::info!(stage = keys.stage.as_str(), key = %keyring.key(), authority, "updated this node's keys to match the site's");
         }
-        self.propose_key_command(KeyCommand::StepReached { node, step: keys.step }).await
+        self.propose_key_command(KeyCommand::StepReached {
+            node,
+            step: keys.step,
+        })
+        .await
     }
 
-    /// Queries the other nodes in turn until this node holds all the CAs. The CAs are verified against the fingerprints in the log.
+    /// Queries the other nodes in turn until this node holds all the CAs. The CAs are verified
+    /// against the fingerprints in the log.
     async fn fetch_cas(&self, authorities: &[Fingerprint]) -> Result<(), ClusterError> {
         let keyring = self.keyring();
         for (_, address) in self.other_nodes() {
-            let Some(missing) = authorities.iter().find(|authority| !keyring.has_ca_key(**authority)) else { break };
-            let mut peer = self.peer_unpooled(&address, &Route::Tls(keyring.client_tls_for_ca(authorities[0])))?;
-            match call_with_timeout(&address, RESPONSE_TIMEOUT, peer.fetch_keys(v1::FetchKeysRequest {})).await {
-                Ok(shared) if shared.authorities.iter().any(|shared| Fingerprint::of(&shared.certificate) == *missing) => {
+            let Some(missing) = authorities
+                .iter()
+                .find(|authority| !keyring.has_ca_key(**authority))
+            else {
+                break;
+            };
+            let mut peer = self.peer_unpooled(
+                &address,
+                &Route::Tls(keyring.client_tls_for_ca(authorities[0])),
+            )?;
+            match call_with_timeout(
+                &address,
+                RESPONSE_TIMEOUT,
+                peer.fetch_keys(v1::FetchKeysRequest {}),
+            )
+            .await
+            {
+                Ok(shared)
+                    if shared
+                        .authorities
+                        .iter()
+                        .any(|shared| Fingerprint::of(&shared.certificate) == *missing) =>
+                {
                     run_blocking(|| keyring.import_site_keys(shared))?;
                 }
-                response => tracing::debug!(address, error = ?response.err(), "cannot fetch the keys from this node yet"),
+                response => {
+                    tracing::debug!(address, error = ?response.err(), "cannot fetch the keys from this node yet")
+                }
             }
         }
         Ok(())
@@ -166,35 +255,64 @@ impl Cluster {
             run_blocking(|| keyring.renew(now))?;
             tracing::info!("this node has renewed its certificate");
         }
-        Ok(keyring.external_certificate().map_or(Ok(()), |certificate| run_blocking(|| certificate.reload()))?)
+        Ok(keyring
+            .external_certificate()
+            .map_or(Ok(()), |certificate| run_blocking(|| certificate.reload()))?)
     }
 
-    /// Keeps the heartbeat connections to all other nodes open. Followers do not otherwise use them before an election, and a TLS handshake
-    /// would delay the election.
+    /// Keeps the heartbeat connections to all other nodes open. Followers do not otherwise use them
+    /// before an election, and a TLS handshake would delay the election.
     async fn keep_connected(&self) {
         if self.keyring().ca().is_none() {
             return;
         }
         let others = self.other_nodes();
         let ip = |address: &str| address.parse().ok().map(|address: SocketAddr| address.ip());
-        self.keyring().set_members(&others.iter().map(|(id, address)| (*id, ip(address))).collect());
+        self.keyring().set_members(
+            &others
+                .iter()
+                .map(|(id, address)| (*id, ip(address)))
+                .collect(),
+        );
         let pings = others.iter().map(|(_, address)| async move {
             let mut peer = self.peer_on(address, Lane::Heartbeat)?;
             // This RPC has the smallest response, and its handler does not read the state.
-            call_with_timeout(address, RESPONSE_TIMEOUT, peer.prepare_level(v1::PrepareLevelRequest { level: 1, write: false })).await
+            call_with_timeout(
+                address,
+                RESPONSE_TIMEOUT,
+                peer.prepare_level(v1::PrepareLevelRequest {
+                    level: 1,
+                    write: false,
+                }),
+            )
+            .await
         });
         join_all(pings).await;
     }
 
     pub(crate) fn other_nodes(&self) -> Vec<(NodeId, String)> {
         let me = self.identity().map(|me| me.node_id);
-        let others: Vec<_> = self.read(|machine| machine.nodes().keys().copied().filter(|id| Some(*id) != me).collect());
-        others.into_iter().filter_map(|id| Some((id, self.address_of(id)?))).collect()
+        let others: Vec<_> = self.read(|machine| {
+            machine
+                .nodes()
+                .keys()
+                .copied()
+                .filter(|id| Some(*id) != me)
+                .collect()
+        });
+        others
+            .into_iter()
+            .filter_map(|id| Some((id, self.address_of(id)?)))
+            .collect()
     }
 }
 
 /// Runs `work` repeatedly. If it keeps failing, logs one warning per error code.
-async fn run_periodically<F: Future<Output = Result<(), ClusterError>>>(interval: Duration, warning: &str, work: impl Fn() -> F) {
+async fn run_periodically<F: Future<Output = Result<(), ClusterError>>>(
+    interval: Duration,
+    warning: &str,
+    work: impl Fn() -> F,
+) {
     let mut last_success = Instant::now();
     let mut logged_code = None;
     loop {

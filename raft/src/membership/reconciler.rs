@@ -1,8 +1,9 @@
-//! Reconciles the Raft membership with the site's nodes. On the leader, it builds a [`MembershipView`] and makes the next change that the
-//! view asks for.
+//! Reconciles the Raft membership with the site's nodes. On the leader, it builds a
+//! [`MembershipView`] and makes the next change that the view asks for.
 //!
-//! The task runs on every node, but acts only on the leader. If a leader dies during a change, the next leader therefore finishes it. A
-//! request to add or remove a node commits an admission or a removal to the state machine, and then waits for this task.
+//! The task runs on every node, but acts only on the leader. If a leader dies during a change, the
+//! next leader therefore finishes it. A request to add or remove a node commits an admission or a
+//! removal to the state machine, and then waits for this task.
 
 use super::readiness::{CHECK_INTERVAL, ReadyChecks, SILENCE_MAX, STEADY_CHECKS, observe};
 use super::voters::MembershipView;
@@ -27,7 +28,8 @@ use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
-/// Retry delay while the leader cannot change the membership yet. Committing a new leader's first entry takes a few times this long.
+/// Retry delay while the leader cannot change the membership yet. Committing a new leader's first
+/// entry takes a few times this long.
 const CHANGE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 type RaftMembershipChange = ChangeMembers<NodeId, types::Member>;
@@ -41,7 +43,9 @@ pub(crate) async fn run(shared: Weak<Shared>) {
     let mut ready_checks = ReadyChecks::default();
     loop {
         ticks.tick().await;
-        let Some(shared) = shared.upgrade() else { return };
+        let Some(shared) = shared.upgrade() else {
+            return;
+        };
         let cluster = Cluster { shared };
         cluster.detect_leader_loss().await;
         if let Err(error) = cluster.reconcile_membership(&mut ready_checks).await {
@@ -52,41 +56,83 @@ pub(crate) async fn run(shared: Weak<Shared>) {
 }
 
 impl Cluster {
-    /// On a learner, detects that there is no leader. Voters detect this through an election, in which a learner takes no part.
+    /// On a learner, detects that there is no leader. Voters detect this through an election, in
+    /// which a learner takes no part.
     async fn detect_leader_loss(&self) {
-        let Some(member) = self.shared.member.get().filter(|_| self.status().role == Role::Learner) else { return };
-        let Ok(last_contact) = member.raft.with_raft_state(openraft::RaftState::vote_last_modified).await else { return };
-        let is_leaderless = last_contact.is_none_or(|at| TokioInstant::now().saturating_duration_since(at) >= SILENCE_MAX);
-        if self.shared.is_leaderless.swap(is_leaderless, Ordering::Relaxed) != is_leaderless {
+        let Some(member) = self
+            .shared
+            .member
+            .get()
+            .filter(|_| self.status().role == Role::Learner)
+        else {
+            return;
+        };
+        let Ok(last_contact) = member
+            .raft
+            .with_raft_state(openraft::RaftState::vote_last_modified)
+            .await
+        else {
+            return;
+        };
+        let is_leaderless = last_contact
+            .is_none_or(|at| TokioInstant::now().saturating_duration_since(at) >= SILENCE_MAX);
+        if self
+            .shared
+            .is_leaderless
+            .swap(is_leaderless, Ordering::Relaxed)
+            != is_leaderless
+        {
             self.shared.publish_status();
         }
     }
 
     /// Makes the next membership change, if this node is the leader and a change is needed.
-    async fn reconcile_membership(&self, ready_checks: &mut ReadyChecks) -> Result<(), ClusterError> {
+    async fn reconcile_membership(
+        &self,
+        ready_checks: &mut ReadyChecks,
+    ) -> Result<(), ClusterError> {
         let Ok(member) = self.require_leader() else {
             *ready_checks = ReadyChecks::default();
             return Ok(());
         };
         self.record_acknowledged_indexes(member);
-        let Some(view) = self.membership_view(member) else { return Ok(()) };
+        let Some(view) = self.membership_view(member) else {
+            return Ok(());
+        };
         ready_checks.record(&view);
         let voter_timeout = self.shared.options.voter_timeout;
         let view = ready_checks.classify(view, voter_timeout);
         if view.next_change().is_none() {
             return self.transfer_to_better_leader(&view, ready_checks).await;
         }
-        // A new leader may not yet have applied all committed entries. Without the barrier, it could drop a node that was just admitted.
-        if self.read_barrier(ReadKind::ReadIndex, Instant::now() + STEP_TIMEOUT).await.is_err() {
+        // A new leader may not yet have applied all committed entries. Without the barrier, it
+        // could drop a node that was just admitted.
+        if self
+            .read_barrier(ReadKind::ReadIndex, Instant::now() + STEP_TIMEOUT)
+            .await
+            .is_err()
+        {
             return Ok(());
         }
         let _guard = self.shared.membership_lock.lock().await;
-        let Some(view) = self.membership_view(member).map(|view| ready_checks.classify(view, voter_timeout)) else { return Ok(()) };
-        let Some(change) = view.next_change() else { return Ok(()) };
+        let Some(view) = self
+            .membership_view(member)
+            .map(|view| ready_checks.classify(view, voter_timeout))
+        else {
+            return Ok(());
+        };
+        let Some(change) = view.next_change() else {
+            return Ok(());
+        };
         if let Some((old, new)) = view.replacement_in(&change) {
-            // The report comes first, because the next leader would finish the change without knowing its cause.
+            // The report comes first, because the next leader would finish the change without
+            // knowing its cause.
             if self.read(Machine::feature_level) >= FeatureLevel::Four {
-                let Some(report) = self.read(|machine| machine.voter_replacement_report(view.leader, old, new)) else { return Ok(()) };
+                let Some(report) =
+                    self.read(|machine| machine.voter_replacement_report(view.leader, old, new))
+                else {
+                    return Ok(());
+                };
                 self.commit_command(report).await?;
             }
             let (old, new) = self.read(|machine| (machine.node_name(old), machine.node_name(new)));
@@ -96,33 +142,58 @@ impl Cluster {
         self.change_members(member, change.into_request()).await
     }
 
-    /// Transfers leadership to a more suitable voter, because every command passes through the leader. A node with a slow disk is the least
-    /// suitable, followed by a witness node. Such a node leads only while no better node can. Leadership never moves to a less healthy node
-    /// for this reason.
-    async fn transfer_to_better_leader(&self, view: &MembershipView, ready_checks: &mut ReadyChecks) -> Result<(), ClusterError> {
+    /// Transfers leadership to a more suitable voter, because every command passes through the
+    /// leader. A node with a slow disk is the least suitable, followed by a witness node. Such a
+    /// node leads only while no better node can. Leadership never moves to a less healthy node for
+    /// this reason.
+    async fn transfer_to_better_leader(
+        &self,
+        view: &MembershipView,
+        ready_checks: &mut ReadyChecks,
+    ) -> Result<(), ClusterError> {
         let less_healthy = self.shared.findings.lock().less_healthy.clone();
         let preferred = self.read(|machine| {
-            let is_slow = |id: NodeId| machine.nodes().get(&id).is_none_or(|node| machine.has_slow_disk(&node.name));
-            let is_unproven = |id: NodeId| is_slow(view.leader) && ready_checks.count(id) < STEADY_CHECKS;
-            let is_witness = |id: NodeId| machine.nodes().get(&id).is_none_or(|node| node.reach.is_empty());
+            let is_slow = |id: NodeId| {
+                machine
+                    .nodes()
+                    .get(&id)
+                    .is_none_or(|node| machine.has_slow_disk(&node.name))
+            };
+            let is_unproven =
+                |id: NodeId| is_slow(view.leader) && ready_checks.count(id) < STEADY_CHECKS;
+            let is_witness = |id: NodeId| {
+                machine
+                    .nodes()
+                    .get(&id)
+                    .is_none_or(|node| node.reach.is_empty())
+            };
             let is_stalled = |id: NodeId| id != view.leader && view.stalled.contains(&id);
-            view.better_leader(|id| (less_healthy.contains(&id) || is_stalled(id), is_slow(id) || is_unproven(id), is_witness(id)))
+            view.better_leader(|id| {
+                (
+                    less_healthy.contains(&id) || is_stalled(id),
+                    is_slow(id) || is_unproven(id),
+                    is_witness(id),
+                )
+            })
         });
         let Some(to) = preferred else { return Ok(()) };
-        // A leader accepts no command during a transfer, so a transfer that fails must not be repeated at once.
+        // A leader accepts no command during a transfer, so a transfer that fails must not be
+        // repeated at once.
         ready_checks.restart_ready_counts();
         tracing::info!(to = to.0, "handing leadership to a more suitable node");
         self.transfer(to).await.map(drop)
     }
 
-    /// Records the index that each node has acknowledged. Only committed entries count, because a node may later have to truncate the
-    /// others.
+    /// Records the index that each node has acknowledged. Only committed entries count, because a
+    /// node may later have to truncate the others.
     fn record_acknowledged_indexes(&self, member: &RunningMember) {
         let metrics = member.raft.metrics().borrow_watched().clone();
         let committed = metrics.last_applied.map_or(0, |last| last.index);
         let confirmed = metrics.replication.into_iter().flatten();
         for (id, matched) in confirmed.filter_map(|(id, matched)| Some((id, matched?.index))) {
-            self.shared.replica.confirm_durable(id, matched.min(committed));
+            self.shared
+                .replica
+                .confirm_durable(id, matched.min(committed));
         }
     }
 
@@ -130,11 +201,18 @@ impl Cluster {
     pub(super) fn membership_view(&self, member: &RunningMember) -> Option<MembershipView> {
         let metrics = member.raft.metrics().borrow_watched().clone();
         let view = observe::<TokioRuntime>(&metrics)?;
-        Some(self.read(|machine| MembershipView {
-            site: machine.nodes().keys().copied().collect(),
-            excluded: machine.excluded_from_voting(),
-            stalled: machine.nodes().keys().copied().filter(|id| machine.stall_cause(*id).is_some()).collect(),
-            ..view
+        Some(self.read(|machine| {
+            MembershipView {
+                site: machine.nodes().keys().copied().collect(),
+                excluded: machine.excluded_from_voting(),
+                stalled: machine
+                    .nodes()
+                    .keys()
+                    .copied()
+                    .filter(|id| machine.stall_cause(*id).is_some())
+                    .collect(),
+                ..view
+            }
         }))
     }
 
@@ -143,60 +221,107 @@ impl Cluster {
         let member = self.require_leader()?;
         let _guard = self.shared.membership_lock.lock().await;
         let nodes = BTreeMap::from([(id, types::Member { grpc: grpc.into() })]);
-        self.change_members(member, ChangeMembers::AddNodes(nodes)).await
+        self.change_members(member, ChangeMembers::AddNodes(nodes))
+            .await
     }
 
     /// Makes an up-to-date learner a voter in place of this leader.
     pub(super) async fn swap_vote_with_learner(&self, id: NodeId) -> Result<(), ClusterError> {
         let member = self.require_leader()?;
         let _guard = self.shared.membership_lock.lock().await;
-        let view = self.membership_view(member).ok_or(ClusterError::NotLeader { leader: None })?;
+        let view = self
+            .membership_view(member)
+            .ok_or(ClusterError::NotLeader { leader: None })?;
         if !view.learners.contains(&id) {
             return Err(ClusterError::UnknownNode(id));
         }
         if view.excluded.contains(&id) {
             let name = self.read(|machine| machine.node_name(id));
-            let message = format!("{name} may not vote, so it cannot lead; allow it with `labkeeper cluster voters set`");
-            return Err(ClusterError::Remote { code: ErrorCode::BadRequest, message });
+            let message = format!(
+                "{name} may not vote, so it cannot lead; allow it with `labkeeper cluster voters set`"
+            );
+            return Err(ClusterError::Remote {
+                code: ErrorCode::BadRequest,
+                message,
+            });
         }
         if !view.ready.contains(&id) {
             return Err(ClusterError::TimedOut("catching up"));
         }
-        let others = view.voter_sets.into_iter().flatten().filter(|voter| *voter != view.leader);
+        let others = view
+            .voter_sets
+            .into_iter()
+            .flatten()
+            .filter(|voter| *voter != view.leader);
         let voters: BTreeSet<NodeId> = others.chain([id]).collect();
-        self.change_members(member, ChangeMembers::ReplaceAllVoters(voters)).await
+        self.change_members(member, ChangeMembers::ReplaceAllVoters(voters))
+            .await
     }
 
-    /// Enters a joint configuration and stays in it, as if this node had died between the two entries of a membership change. For tests.
+    /// Enters a joint configuration and stays in it, as if this node had died between the two
+    /// entries of a membership change. For tests.
     ///
     /// # Errors
     /// Fails if this node is not the leader, or if the Raft core rejects the change.
     #[doc(hidden)]
-    pub async fn begin_joint_config(&self, voters: &[NodeId]) -> Result<OwnedMutexGuard<()>, ClusterError> {
+    pub async fn begin_joint_config(
+        &self,
+        voters: &[NodeId],
+    ) -> Result<OwnedMutexGuard<()>, ClusterError> {
         let member = self.require_leader()?;
         let guard = self.shared.membership_lock.clone().lock_owned().await;
-        let current = member.raft.metrics().borrow_watched().membership_config.membership().clone();
-        let joint = [current.get_joint_config().clone(), vec![voters.iter().copied().collect()]].concat();
-        let nodes: BTreeMap<_, _> = current.nodes().map(|(id, node)| (*id, node.clone())).collect();
+        let current = member
+            .raft
+            .metrics()
+            .borrow_watched()
+            .membership_config
+            .membership()
+            .clone();
+        let joint = [
+            current.get_joint_config().clone(),
+            vec![voters.iter().copied().collect()],
+        ]
+        .concat();
+        let nodes: BTreeMap<_, _> = current
+            .nodes()
+            .map(|(id, node)| (*id, node.clone()))
+            .collect();
         let joint = types::Membership::new(joint, nodes).map_err(|_| ClusterError::LastVoter)?;
-        self.retry_membership_change(|| member.raft.append_membership(joint.clone(), types::Payload::Blank, [])).await?;
+        self.retry_membership_change(|| {
+            member
+                .raft
+                .append_membership(joint.clone(), types::Payload::Blank, [])
+        })
+        .await?;
         Ok(guard)
     }
 
-    /// Changes the learners or the voters. The future is boxed for the same reason as in [`start`](crate::start::start).
-    fn change_members<'a>(&'a self, member: &'a RunningMember, change: RaftMembershipChange) -> BoxFuture<'a, Result<(), ClusterError>> {
-        async move { self.retry_membership_change(|| member.raft.change_membership(change.clone(), true)).await }.boxed()
+    /// Changes the learners or the voters. The future is boxed for the same reason as in
+    /// [`start`](crate::start::start).
+    fn change_members<'a>(
+        &'a self,
+        member: &'a RunningMember,
+        change: RaftMembershipChange,
+    ) -> BoxFuture<'a, Result<(), ClusterError>> {
+        async move {
+            self.retry_membership_change(|| member.raft.change_membership(change.clone(), true))
+                .await
+        }
+        .boxed()
     }
 
-    /// Runs a membership change. Retries for up to [`STEP_TIMEOUT`] while the leader is newly elected or another change is in progress. No
-    /// step is applied twice, because the Raft core accepts one only when no other is in progress.
+    /// Runs a membership change. Retries for up to [`STEP_TIMEOUT`] while the leader is newly
+    /// elected or another change is in progress. No step is applied twice, because the Raft core
+    /// accepts one only when no other is in progress.
     async fn retry_membership_change<T, F>(&self, step: impl Fn() -> F) -> Result<(), ClusterError>
     where
         F: Future<Output = Result<T, RaftWriteError>>,
     {
         let deadline = Instant::now() + STEP_TIMEOUT;
         loop {
-            let result = timeout_at(deadline, step()).await.map_err(|_| ClusterError::TimedOut("the membership change"))?;
+            let result = timeout_at(deadline, step())
+                .await
+                .map_err(|_| ClusterError::TimedOut("the membership change"))?;
             let Err(error) = result else { return Ok(()) };
             let error = membership_error(self, &error);
             let is_transient = match &error {

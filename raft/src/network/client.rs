@@ -1,7 +1,8 @@
 //! Implements openraft's network traits: the outgoing Raft RPCs to other nodes.
 //!
-//! Every call is bounded. Short calls use openraft's deadline. Entry and snapshot streams fail when a response is outstanding and they make
-//! no progress. The kind of error determines whether openraft retries immediately: it backs off after `Unreachable`.
+//! Every call is bounded. Short calls use openraft's deadline. Entry and snapshot streams fail when
+//! a response is outstanding and they make no progress. The kind of error determines whether
+//! openraft retries immediately: it backs off after `Unreachable`.
 
 use crate::codec::rpc;
 use crate::network::pool::{Lane, Pool};
@@ -16,8 +17,12 @@ use labkeeper_model::NodeId;
 use labkeeper_proto::v1::raft_service_client::RaftServiceClient;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption};
-use openraft::raft::{SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
+use openraft::network::{
+    Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
+};
+use openraft::raft::{
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
 use openraft::{OptionalSend, RaftNetworkFactory};
 use std::future::Future;
 use std::sync::Arc;
@@ -37,8 +42,9 @@ pub(crate) struct Dialer {
     pub(crate) me: Identity,
     pub(crate) replica: Replica,
     pub(crate) addresses: AddressBook,
-    /// How long a stream may make no progress while a response is outstanding. It is longer than any expected pause of a node. It is
-    /// shorter than the time for which a broken connection would delay recovery after a network outage.
+    /// How long a stream may make no progress while a response is outstanding. It is longer than
+    /// any expected pause of a node. It is shorter than the time for which a broken connection
+    /// would delay recovery after a network outage.
     pub(crate) stall_timeout: Duration,
 }
 
@@ -70,22 +76,51 @@ impl RaftNetworkFactory<TypeConfig> for Dialer {
 
 impl Dialer {
     fn link(&self, target: NodeId, node: &Member, lane: Lane) -> Link {
-        Link { dialer: self.clone(), target, member: node.clone(), lane, is_unsplit_only: Arc::default() }
+        Link {
+            dialer: self.clone(),
+            target,
+            member: node.clone(),
+            lane,
+            is_unsplit_only: Arc::default(),
+        }
     }
 }
 
 impl Link {
-    /// Returns a client for the target. The address is resolved on each call, because the node may have restarted with a new one.
+    /// Returns a client for the target. The address is resolved on each call, because the node may
+    /// have restarted with a new one.
     fn client(&self, lane: Lane) -> Result<Client, RpcError> {
-        let replicated = self.dialer.replica.address_of(self.target).unwrap_or_else(|| self.member.grpc.to_string());
-        let address = self.dialer.addresses.get(self.target).unwrap_or_else(|| replicated.clone());
-        let channel = self.dialer.pool.channel(&address, lane).map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))?;
-        let expected_log = ExpectedLog { entry: self.dialer.replica.durable_index_of(self.target), address: replicated };
+        let replicated = self
+            .dialer
+            .replica
+            .address_of(self.target)
+            .unwrap_or_else(|| self.member.grpc.to_string());
+        let address = self
+            .dialer
+            .addresses
+            .get(self.target)
+            .unwrap_or_else(|| replicated.clone());
+        let channel = self
+            .dialer
+            .pool
+            .channel(&address, lane)
+            .map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))?;
+        let expected_log = ExpectedLog {
+            entry: self.dialer.replica.durable_index_of(self.target),
+            address: replicated,
+        };
         let client = RaftServiceClient::with_interceptor(
             channel,
-            RpcMetadata::new(self.dialer.me, &self.dialer.addresses, self.target, &expected_log),
+            RpcMetadata::new(
+                self.dialer.me,
+                &self.dialer.addresses,
+                self.target,
+                &expected_log,
+            ),
         );
-        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+        Ok(client
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 }
 
@@ -98,8 +133,11 @@ fn request_with_deadline<T>(message: T, option: &RPCOption) -> Request<T> {
 
 pub(crate) fn status_to_rpc_error(status: &Status) -> RpcError {
     match status.code() {
-        // The node is down, belongs to another site, or is not a member yet. An immediate retry would be useless.
-        Code::Unavailable | Code::FailedPrecondition | Code::NotFound => RPCError::Unreachable(Unreachable::new(status)),
+        // The node is down, belongs to another site, or is not a member yet. An immediate retry
+        // would be useless.
+        Code::Unavailable | Code::FailedPrecondition | Code::NotFound => {
+            RPCError::Unreachable(Unreachable::new(status))
+        }
         _ => RPCError::Network(NetworkError::new(status)),
     }
 }
@@ -109,16 +147,27 @@ pub(crate) fn invalid_response(error: &labkeeper_proto::convert::ConvertError) -
 }
 
 pub(crate) fn stalled_error() -> RpcError {
-    RPCError::Network(NetworkError::from_string("the stream stalled while a response was outstanding"))
+    RPCError::Network(NetworkError::from_string(
+        "the stream stalled while a response was outstanding",
+    ))
 }
 
 impl NetStreamAppend<TypeConfig> for Link {
-    fn stream_append<'s, S>(&'s mut self, input: S, _option: RPCOption) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RpcError>>
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RpcError>>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
-        // An unsplit message of several megabytes delays the connection's keep-alives for longer than the append lane allows.
-        let lane = if self.lane == Lane::Append && self.is_unsplit_only.load(Ordering::Relaxed) { Lane::Bulk } else { self.lane };
+        // An unsplit message of several megabytes delays the connection's keep-alives for longer
+        // than the append lane allows.
+        let lane = if self.lane == Lane::Append && self.is_unsplit_only.load(Ordering::Relaxed) {
+            Lane::Bulk
+        } else {
+            self.lane
+        };
         let client = self.client(lane);
         let is_unsplit_only = self.is_unsplit_only.clone();
         let stall_timeout = self.dialer.stall_timeout;
@@ -131,15 +180,31 @@ impl NetStreamAppend<TypeConfig> for Link {
 }
 
 impl NetVote<TypeConfig> for Link {
-    async fn vote(&mut self, request: VoteRequest<TypeConfig>, option: RPCOption) -> Result<VoteResponse<TypeConfig>, RpcError> {
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let call = request_with_deadline(rpc::vote_request_to_wire(&request), &option);
-        let response = self.client(Lane::Heartbeat)?.vote(call).await.map_err(|status| status_to_rpc_error(&status))?;
+        let response = self
+            .client(Lane::Heartbeat)?
+            .vote(call)
+            .await
+            .map_err(|status| status_to_rpc_error(&status))?;
         rpc::vote_response_from_wire(response.into_inner()).map_err(|e| invalid_response(&e))
     }
 
-    async fn pre_vote(&mut self, request: VoteRequest<TypeConfig>, option: RPCOption) -> Result<VoteResponse<TypeConfig>, RpcError> {
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let call = request_with_deadline(rpc::vote_request_to_wire(&request), &option);
-        let response = self.client(Lane::Heartbeat)?.pre_vote(call).await.map_err(|status| status_to_rpc_error(&status))?;
+        let response = self
+            .client(Lane::Heartbeat)?
+            .pre_vote(call)
+            .await
+            .map_err(|status| status_to_rpc_error(&status))?;
         rpc::vote_response_from_wire(response.into_inner()).map_err(|e| invalid_response(&e))
     }
 }
@@ -151,8 +216,15 @@ impl NetTransferLeader<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let call = request_with_deadline(rpc::transfer_to_wire(&request), &option);
-        let response = self.client(Lane::Heartbeat)?.transfer(call).await.map_err(|status| status_to_rpc_error(&status))?;
-        Ok(rpc::transfer_response_from_wire(&request, response.into_inner()))
+        let response = self
+            .client(Lane::Heartbeat)?
+            .transfer(call)
+            .await
+            .map_err(|status| status_to_rpc_error(&status))?;
+        Ok(rpc::transfer_response_from_wire(
+            &request,
+            response.into_inner(),
+        ))
     }
 }
 

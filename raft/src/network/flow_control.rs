@@ -1,8 +1,10 @@
-//! Flow control and stall detection for one outgoing stream. The task that sends and the task that reads responses share this state:
-//! whether the peer supports parts, the data in flight, and the outstanding responses.
+//! Flow control and stall detection for one outgoing stream. The task that sends and the task that
+//! reads responses share this state: whether the peer supports parts, the data in flight, and the
+//! outstanding responses.
 //!
-//! A stream fails when it makes no progress for a while, never because the whole transfer takes long. Acknowledged parts count as progress.
-//! Nodes of version 0.1 accept only unsplit messages and send nothing before the response, so their timeout grows with the message size.
+//! A stream fails when it makes no progress for a while, never because the whole transfer takes
+//! long. Acknowledged parts count as progress. Nodes of version 0.1 accept only unsplit messages
+//! and send nothing before the response, so their timeout grows with the message size.
 
 use crate::network::window::SendWindow;
 use labkeeper_model::time::max_transfer_time;
@@ -13,8 +15,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Maximum total size of the unsplit messages that await a response. This size holds 300 commands, and takes 50 ms on a 10 Mbit/s link.
-/// Without this limit, catching up a node that has missed a million small entries would saturate the link just as one large entry would.
+/// Maximum total size of the unsplit messages that await a response. This size holds 300 commands,
+/// and takes 50 ms on a 10 Mbit/s link. Without this limit, catching up a node that has missed a
+/// million small entries would saturate the link just as one large entry would.
 const OUTSTANDING_BYTES_MAX: usize = 64 * 1024;
 /// Shared by the sender and the response reader of one stream.
 #[derive(Clone, Default)]
@@ -31,9 +34,11 @@ struct State {
     /// `None` until the other node's response headers have arrived.
     supports_parts: Option<bool>,
     window: SendWindow,
-    /// The size of each message that awaits a response. It is 0 for a message that was sent in parts, because [`SendWindow`] counts those.
+    /// The size of each message that awaits a response. It is 0 for a message that was sent in
+    /// parts, because [`SendWindow`] counts those.
     outstanding: VecDeque<usize>,
-    /// The start of the stall timer: when a response became outstanding, or when the peer last sent anything.
+    /// The start of the stall timer: when a response became outstanding, or when the peer last sent
+    /// anything.
     last_progress: Option<Instant>,
 }
 
@@ -61,7 +66,11 @@ impl FlowControl {
     }
 
     pub(crate) fn on_part_sent(&self, bytes: usize) {
-        self.0.state.lock().window.on_sent(bytes, Instant::now().into_std());
+        self.0
+            .state
+            .lock()
+            .window
+            .on_sent(bytes, Instant::now().into_std());
     }
 
     pub(crate) fn on_parts_acked(&self, parts: u32) {
@@ -76,7 +85,9 @@ impl FlowControl {
     /// Waits until an unsplit message of this size may be sent.
     pub(crate) async fn wait_for_capacity(&self, bytes: usize) {
         self.wait_until(|state| {
-            (state.outstanding_bytes() == 0 || state.outstanding_bytes() + bytes <= OUTSTANDING_BYTES_MAX).then_some(())
+            (state.outstanding_bytes() == 0
+                || state.outstanding_bytes() + bytes <= OUTSTANDING_BYTES_MAX)
+                .then_some(())
         })
         .await;
     }
@@ -98,18 +109,26 @@ impl FlowControl {
         self.0.progress.notify_one();
     }
 
-    /// Returns the time until the stream counts as stalled, or `None` if it already does. The timer runs only while a response is
-    /// outstanding.
+    /// Returns the time until the stream counts as stalled, or `None` if it already does. The timer
+    /// runs only while a response is outstanding.
     pub(crate) fn remaining_timeout(&self, base_timeout: Duration) -> Option<Duration> {
         let state = self.0.state.lock();
-        let timeout =
-            if state.supports_parts == Some(true) { base_timeout } else { base_timeout + max_transfer_time(state.outstanding_bytes()) };
-        let time_without_progress =
-            state.last_progress.filter(|_| !state.outstanding.is_empty()).map_or(Duration::ZERO, |last_progress| last_progress.elapsed());
-        timeout.checked_sub(time_without_progress).filter(|remaining| !remaining.is_zero())
+        let timeout = if state.supports_parts == Some(true) {
+            base_timeout
+        } else {
+            base_timeout + max_transfer_time(state.outstanding_bytes())
+        };
+        let time_without_progress = state
+            .last_progress
+            .filter(|_| !state.outstanding.is_empty())
+            .map_or(Duration::ZERO, |last_progress| last_progress.elapsed());
+        timeout
+            .checked_sub(time_without_progress)
+            .filter(|remaining| !remaining.is_zero())
     }
 
-    /// Waits until `condition` returns a value. Only the sender calls this, so there is at most one waiter.
+    /// Waits until `condition` returns a value. Only the sender calls this, so there is at most one
+    /// waiter.
     async fn wait_until<T>(&self, condition: impl Fn(&State) -> Option<T>) -> T {
         loop {
             let result = condition(&self.0.state.lock());
@@ -132,13 +151,23 @@ mod tests {
         let flow = FlowControl::default();
         flow.set_supports_parts(true);
         tokio::time::advance(BASE_TIMEOUT).await;
-        assert_eq!(flow.remaining_timeout(BASE_TIMEOUT), Some(BASE_TIMEOUT), "no request is outstanding");
+        assert_eq!(
+            flow.remaining_timeout(BASE_TIMEOUT),
+            Some(BASE_TIMEOUT),
+            "no request is outstanding"
+        );
         flow.on_request_sent(0);
-        assert!(flow.remaining_timeout(BASE_TIMEOUT).is_some(), "the request was just sent");
+        assert!(
+            flow.remaining_timeout(BASE_TIMEOUT).is_some(),
+            "the request was just sent"
+        );
         tokio::time::advance(BASE_TIMEOUT).await;
         assert_eq!(flow.remaining_timeout(BASE_TIMEOUT), None);
         flow.on_parts_acked(1);
-        assert!(flow.remaining_timeout(BASE_TIMEOUT).is_some(), "an acknowledged part counts as progress");
+        assert!(
+            flow.remaining_timeout(BASE_TIMEOUT).is_some(),
+            "an acknowledged part counts as progress"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -147,7 +176,10 @@ mod tests {
         flow.set_supports_parts(false);
         flow.on_request_sent(1_000_000);
         tokio::time::advance(BASE_TIMEOUT).await;
-        assert!(flow.remaining_timeout(BASE_TIMEOUT).is_some_and(|left| left > Duration::from_secs(7)));
+        assert!(
+            flow.remaining_timeout(BASE_TIMEOUT)
+                .is_some_and(|left| left > Duration::from_secs(7))
+        );
         flow.on_response();
         assert_eq!(flow.remaining_timeout(BASE_TIMEOUT), Some(BASE_TIMEOUT));
     }

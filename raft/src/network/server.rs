@@ -1,5 +1,5 @@
-//! Serves the Raft RPCs from other nodes. A call that is malformed or meant for another node is rejected with an error code, and cannot
-//! stop this node.
+//! Serves the Raft RPCs from other nodes. A call that is malformed or meant for another node is
+//! rejected with an error code, and cannot stop this node.
 
 use crate::codec::rpc;
 use crate::fault::Faults;
@@ -44,23 +44,36 @@ impl RaftRpc {
         faults: Faults,
         leader_monitor: Arc<LeaderMonitor>,
     ) -> RaftServiceServer<Self> {
-        let service =
-            RaftServiceServer::new(Self { core, replica, addresses, faults, leader_monitor, is_checking_rollback: Arc::default() });
-        service.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
+        let service = RaftServiceServer::new(Self {
+            core,
+            replica,
+            addresses,
+            faults,
+            leader_monitor,
+            is_checking_rollback: Arc::default(),
+        });
+        service
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     fn check_request<T>(&self, request: &Request<T>) -> Result<Raft, Status> {
         let Some((me, raft)) = self.core.get() else {
-            return Err(to_status(ErrorCode::NotInitialised, "the node does not belong to a cluster"));
+            return Err(to_status(
+                ErrorCode::NotInitialised,
+                "the node does not belong to a cluster",
+            ));
         };
         rpc_metadata::check_target(request.metadata(), *me)?;
-        self.addresses.learn(request.metadata(), |id| self.replica.is_member(NodeId(id)));
+        self.addresses
+            .learn(request.metadata(), |id| self.replica.is_member(NodeId(id)));
         self.check_rollback(raft, rpc_metadata::read_expected_log(request.metadata()))?;
         Ok(raft.clone())
     }
 
-    /// Rejects the call if the caller knows that this node's log was once longer than it is now, and stops the node if that persists. Such
-    /// a node has lost entries that it acknowledged and votes that it granted. A quorum that includes it could lose committed entries.
+    /// Rejects the call if the caller knows that this node's log was once longer than it is now,
+    /// and stops the node if that persists. Such a node has lost entries that it acknowledged and
+    /// votes that it granted. A quorum that includes it could lose committed entries.
     fn check_rollback(&self, raft: &Raft, expected_log: ExpectedLog) -> Result<(), Status> {
         if log_reaches(raft, expected_log.entry) {
             return Ok(());
@@ -75,15 +88,23 @@ impl RaftRpc {
                 rpc.is_checking_rollback.store(false, Ordering::Relaxed);
             });
         }
-        Err(to_status(ErrorCode::NoLeader, "this node is checking whether its disk still holds the entries that it acknowledged"))
+        Err(to_status(
+            ErrorCode::NoLeader,
+            "this node is checking whether its disk still holds the entries that it acknowledged",
+        ))
     }
 
     fn report_rollback(&self, last: LogIndex, ExpectedLog { entry, address }: &ExpectedLog) {
-        // If a second process runs under this identity, it may not have announced its address to the site yet.
+        // If a second process runs under this identity, it may not have announced its address to
+        // the site yet.
         let is_other_address = !address.is_empty() && !self.addresses.is_own(address);
         let message = format!(
             "this node's log ends at entry {last}, but it had acknowledged entry {entry}: the data directory is an older copy, or a newer one is in use{}",
-            if is_other_address { format!(" at {address}") } else { String::new() }
+            if is_other_address {
+                format!(" at {address}")
+            } else {
+                String::new()
+            }
         );
         self.faults.report(ErrorCode::DataDirOld, message);
     }
@@ -94,7 +115,10 @@ fn bad_request(error: &ConvertError) -> Status {
 }
 
 fn consensus_stopped(error: impl std::fmt::Display) -> Status {
-    to_status(ErrorCode::Internal, &format!("consensus has stopped: {error}"))
+    to_status(
+        ErrorCode::Internal,
+        &format!("consensus has stopped: {error}"),
+    )
 }
 
 #[tonic::async_trait]
@@ -102,43 +126,85 @@ impl RaftService for RaftRpc {
     type AppendStream = BoxStream<'static, Result<v1::AppendResponse, Status>>;
     type SendSnapshotStream = BoxStream<'static, Result<v1::SendSnapshotResponse, Status>>;
 
-    async fn append(&self, request: Request<Streaming<v1::AppendRequest>>) -> Result<Response<Self::AppendStream>, Status> {
+    async fn append(
+        &self,
+        request: Request<Streaming<v1::AppendRequest>>,
+    ) -> Result<Response<Self::AppendStream>, Status> {
         let raft = self.check_request(&request)?;
         let sends_acks = rpc_metadata::supports_parts(request.metadata());
-        let mut response = Response::new(append::serve(&raft, request.into_inner(), sends_acks, self.leader_monitor.clone()));
+        let mut response = Response::new(append::serve(
+            &raft,
+            request.into_inner(),
+            sends_acks,
+            self.leader_monitor.clone(),
+        ));
         if sends_acks {
             rpc_metadata::announce_parts_support(response.metadata_mut());
         }
         Ok(response)
     }
 
-    async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
+    async fn vote(
+        &self,
+        request: Request<v1::VoteRequest>,
+    ) -> Result<Response<v1::VoteResponse>, Status> {
         let raft = self.check_request(&request)?;
-        let request = rpc::vote_request_from_wire(request.into_inner()).map_err(|e| bad_request(&e))?;
-        let response = handle_vote(&raft, request).await.map_err(consensus_stopped)?;
-        Ok(Response::new(rpc::vote_response_to_wire::<TokioRuntime>(&response)))
+        let request =
+            rpc::vote_request_from_wire(request.into_inner()).map_err(|e| bad_request(&e))?;
+        let response = handle_vote(&raft, request)
+            .await
+            .map_err(consensus_stopped)?;
+        Ok(Response::new(rpc::vote_response_to_wire::<TokioRuntime>(
+            &response,
+        )))
     }
 
-    async fn pre_vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
+    async fn pre_vote(
+        &self,
+        request: Request<v1::VoteRequest>,
+    ) -> Result<Response<v1::VoteResponse>, Status> {
         let raft = self.check_request(&request)?;
-        let request = rpc::vote_request_from_wire(request.into_inner()).map_err(|e| bad_request(&e))?;
-        let response = self.leader_monitor.handle_pre_vote(&raft, request).await.map_err(consensus_stopped)?;
-        Ok(Response::new(rpc::vote_response_to_wire::<TokioRuntime>(&response)))
+        let request =
+            rpc::vote_request_from_wire(request.into_inner()).map_err(|e| bad_request(&e))?;
+        let response = self
+            .leader_monitor
+            .handle_pre_vote(&raft, request)
+            .await
+            .map_err(consensus_stopped)?;
+        Ok(Response::new(rpc::vote_response_to_wire::<TokioRuntime>(
+            &response,
+        )))
     }
 
-    async fn transfer(&self, request: Request<v1::TransferRequest>) -> Result<Response<v1::TransferResponse>, Status> {
+    async fn transfer(
+        &self,
+        request: Request<v1::TransferRequest>,
+    ) -> Result<Response<v1::TransferResponse>, Status> {
         let raft = self.check_request(&request)?;
         let request = rpc::transfer_from_wire(request.into_inner()).map_err(|e| bad_request(&e))?;
-        let response = raft.handle_transfer_leader(request).await.map_err(consensus_stopped)?;
-        Ok(Response::new(rpc::transfer_response_to_wire::<TokioRuntime>(&response)))
+        let response = raft
+            .handle_transfer_leader(request)
+            .await
+            .map_err(consensus_stopped)?;
+        Ok(Response::new(
+            rpc::transfer_response_to_wire::<TokioRuntime>(&response),
+        ))
     }
 
-    async fn install_snapshot(&self, request: Request<Streaming<v1::SnapshotChunk>>) -> Result<Response<v1::SnapshotResponse>, Status> {
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<v1::SnapshotChunk>>,
+    ) -> Result<Response<v1::SnapshotResponse>, Status> {
         let raft = self.check_request(&request)?;
-        Ok(Response::new(snapshot::receive_legacy(raft, request.into_inner()).await?))
+        Ok(Response::new(
+            snapshot::receive_legacy(raft, request.into_inner()).await?,
+        ))
     }
 
-    async fn send_snapshot(&self, request: Request<Streaming<v1::SnapshotChunk>>) -> Result<Response<Self::SendSnapshotStream>, Status> {
+    async fn send_snapshot(
+        &self,
+        request: Request<Streaming<v1::SnapshotChunk>>,
+    ) -> Result<Response<Self::SendSnapshotStream>, Status> {
         let raft = self.check_request(&request)?;
         Ok(Response::new(snapshot::receive(raft, request.into_inner())))
     }

@@ -1,4 +1,5 @@
-//! The leader's handling of the parts of large commands. It paces them to the slowest link, and validates the whole command.
+//! The leader's handling of the parts of large commands. It paces them to the slowest link, and
+//! validates the whole command.
 
 use super::Proposer;
 use crate::error::ProposeError;
@@ -17,18 +18,36 @@ const REPLICATION_WAIT_MAX: Duration = Duration::from_millis(400);
 
 impl Proposer {
     /// Proposes a part, of which `encoded` is the command.
-    pub(super) async fn propose_part(&self, part: CommandPart, encoded: Bytes, deadline: Instant) -> Result<ProposalOutcome, ProposeError> {
-        let without_entry = |reply| ProposalOutcome { reply, log_index: self.replica.read(Machine::applied) };
+    pub(super) async fn propose_part(
+        &self,
+        part: CommandPart,
+        encoded: Bytes,
+        deadline: Instant,
+    ) -> Result<ProposalOutcome, ProposeError> {
+        let without_entry = |reply| ProposalOutcome {
+            reply,
+            log_index: self.replica.read(Machine::applied),
+        };
         if part.is_last {
-            let checked = run_blocking(|| self.replica.join_parts(&part).map(|command| self.check(&command).map(drop)));
+            let checked = run_blocking(|| {
+                self.replica
+                    .join_parts(&part)
+                    .map(|command| self.check(&command).map(drop))
+            });
             return match checked.transpose()? {
                 Some(()) => self.propose_unchecked(encoded, false, deadline).await,
                 None => Ok(without_entry(Err(parts_missing()))),
             };
         }
-        let _turn = timeout_at(deadline, self.part_turn.lock()).await.map_err(|_| ProposeError::Overloaded)?;
+        let _turn = timeout_at(deadline, self.part_turn.lock())
+            .await
+            .map_err(|_| ProposeError::Overloaded)?;
         // A client that gets no quick response sends its request to other nodes too.
-        if part.offset < self.replica.read(|machine| machine.uploaded_bytes(&part.id)) {
+        if part.offset
+            < self
+                .replica
+                .read(|machine| machine.uploaded_bytes(&part.id))
+        {
             return Ok(without_entry(Ok(Reply::Done)));
         }
         let outcome = self.propose_unchecked(encoded, false, deadline).await?;
@@ -36,16 +55,27 @@ impl Proposer {
         Ok(outcome)
     }
 
-    /// Waits until all nodes with a session have stored an entry. A fast quorum would otherwise leave an owner behind a slow link so far
-    /// behind that it counts as stalled.
+    /// Waits until all nodes with a session have stored an entry. A fast quorum would otherwise
+    /// leave an owner behind a slow link so far behind that it counts as stalled.
     async fn wait_for_replication(&self, index: LogIndex) {
         let nodes: Vec<NodeId> = self.replica.read(|machine| {
-            machine.nodes().keys().copied().filter(|node| machine.session(*node).is_some_and(|session| session.alive)).collect()
+            machine
+                .nodes()
+                .keys()
+                .copied()
+                .filter(|node| machine.session(*node).is_some_and(|session| session.alive))
+                .collect()
         });
         let is_stored = |metrics: &Metrics<TokioRuntime>| {
             let mut progress = metrics.replication.iter().flatten();
-            progress.all(|(node, matched)| !nodes.contains(node) || matched.as_ref().is_some_and(|id| id.index >= index))
+            progress.all(|(node, matched)| {
+                !nodes.contains(node) || matched.as_ref().is_some_and(|id| id.index >= index)
+            })
         };
-        let _ = self.raft.wait(Some(REPLICATION_WAIT_MAX)).metrics(is_stored, "a part is replicated").await;
+        let _ = self
+            .raft
+            .wait(Some(REPLICATION_WAIT_MAX))
+            .metrics(is_stored, "a part is replicated")
+            .await;
     }
 }

@@ -1,4 +1,5 @@
-//! Manages the data directory: records which node it belongs to, and locks it against other processes.
+//! Manages the data directory: records which node it belongs to, and locks it against other
+//! processes.
 //!
 //! ```text
 //!   (empty) --open--> instance id, node name --initialize or join--> + site id, node id
@@ -7,11 +8,12 @@
 //!   corruption --> contents moved to damaged-<seconds since 1970>/, the directory is empty again, and the error names the cause
 //! ```
 //!
-//! The directory's format is the highest feature level whose data it may contain. The format is raised before any data of that level is
-//! written. A version that does not support the format refuses the directory and leaves it unchanged.
+//! The directory's format is the highest feature level whose data it may contain. The format is
+//! raised before any data of that level is written. A version that does not support the format
+//! refuses the directory and leaves it unchanged.
 //!
-//! The instance id is random. It distinguishes a node that repeats a request from another node with the same name. This module does not
-//! depend on consensus.
+//! The instance id is random. It distinguishes a node that repeats a request from another node with
+//! the same name. This module does not depend on consensus.
 
 use crate::error::OpenError;
 use crate::store::disk::Corruption;
@@ -56,13 +58,20 @@ impl DataDir {
     pub fn open(path: &Path, name: &Name) -> Result<Self, OpenError> {
         let dir = Self::open_for_reset(path, name)?;
         if let Some(address) = dir.superseded_by() {
-            return Err(OpenError::Superseded { path: path.into(), address });
+            return Err(OpenError::Superseded {
+                path: path.into(),
+                address,
+            });
         }
-        if dir.is_diverged() { Err(OpenError::Diverged { path: path.into() }) } else { Ok(dir) }
+        if dir.is_diverged() {
+            Err(OpenError::Diverged { path: path.into() })
+        } else {
+            Ok(dir)
+        }
     }
 
-    /// Like [`DataDir::open`], but also opens a directory that is marked as diverged or superseded. Use it before
-    /// [`DataDir::reset_for_rejoin`].
+    /// Like [`DataDir::open`], but also opens a directory that is marked as diverged or superseded.
+    /// Use it before [`DataDir::reset_for_rejoin`].
     ///
     /// # Errors
     /// Same as [`DataDir::open`].
@@ -72,26 +81,52 @@ impl DataDir {
         finish_replacement(path).map_err(|e| OpenError::io(path, &e))?;
         let record = match read_identity(path) {
             Ok(Some(record)) => record,
-            Ok(None) if path.join("log").exists() => return Err(set_aside(path, "the identity file is missing")),
+            Ok(None) if path.join("log").exists() => {
+                return Err(set_aside(path, "the identity file is missing"));
+            }
             Ok(None) => {
                 let instance = uuid::Uuid::new_v4().as_bytes().to_vec();
-                let record =
-                    v1::DataDirRecord { format: FeatureLevel::One.number(), instance, node_name: name.to_string(), ..Default::default() };
+                let record = v1::DataDirRecord {
+                    format: FeatureLevel::One.number(),
+                    instance,
+                    node_name: name.to_string(),
+                    ..Default::default()
+                };
                 write_identity(path, &record).map_err(|e| OpenError::io(path, &e))?;
                 record
             }
             Err(IdentityReadError::Io(error)) => return Err(OpenError::io(path, &error)),
-            Err(IdentityReadError::Corrupt) => return Err(set_aside(path, "the identity file is corrupt")),
+            Err(IdentityReadError::Corrupt) => {
+                return Err(set_aside(path, "the identity file is corrupt"));
+            }
         };
         if record.format > FORMAT {
-            let detail = format!("it has format {}, but this version reads only formats up to {FORMAT}", record.format);
-            return Err(OpenError::Newer { path: path.into(), detail });
+            let detail = format!(
+                "it has format {}, but this version reads only formats up to {FORMAT}",
+                record.format
+            );
+            return Err(OpenError::Newer {
+                path: path.into(),
+                detail,
+            });
         }
         if record.node_name != name.as_str() {
-            return Err(OpenError::OtherNode { path: path.into(), found: record.node_name, expected: name.to_string() });
+            return Err(OpenError::OtherNode {
+                path: path.into(),
+                found: record.node_name,
+                expected: name.to_string(),
+            });
         }
-        let auth_required = path.join(AUTH_REQUIRED_FILE).try_exists().map_err(|e| OpenError::io(path, &e))?;
-        Ok(Self { path: path.into(), record: Mutex::new(record), lock: Mutex::new(Some(lock)), auth_required: auth_required.into() })
+        let auth_required = path
+            .join(AUTH_REQUIRED_FILE)
+            .try_exists()
+            .map_err(|e| OpenError::io(path, &e))?;
+        Ok(Self {
+            path: path.into(),
+            record: Mutex::new(record),
+            lock: Mutex::new(Some(lock)),
+            auth_required: auth_required.into(),
+        })
     }
 
     #[must_use]
@@ -103,33 +138,44 @@ impl DataDir {
     #[must_use]
     pub fn instance(&self) -> [u8; 16] {
         // The length is always 16: it was validated on reading, or the id was just generated.
-        self.record.lock().instance[..].try_into().unwrap_or_default()
+        self.record.lock().instance[..]
+            .try_into()
+            .unwrap_or_default()
     }
 
     /// Returns the node's identity, or `None` if it does not belong to a site.
     #[must_use]
     pub fn identity(&self) -> Option<Identity> {
         let record = self.record.lock();
-        Some(Identity { node_id: NodeId(record.node_id), site_id: record.site_id[..].try_into().ok()? })
+        Some(Identity {
+            node_id: NodeId(record.node_id),
+            site_id: record.site_id[..].try_into().ok()?,
+        })
     }
 
     /// Returns the highest feature level whose data the directory may contain.
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
-        // The format is always a known level: it was validated on reading, or this version wrote it.
+        // The format is always a known level: it was validated on reading, or this version wrote
+        // it.
         FeatureLevel::from_number(self.record.lock().format).unwrap_or_default()
     }
 
-    /// Durably raises the directory's format to a feature level. From then on, older versions refuse the directory. The format is never
-    /// lowered.
+    /// Durably raises the directory's format to a feature level. From then on, older versions
+    /// refuse the directory. The format is never lowered.
     ///
     /// # Errors
     /// Returns I/O errors.
     pub fn raise_format(&self, level: FeatureLevel) -> Result<(), OpenError> {
-        if self.level() >= level { Ok(()) } else { self.rewrite(|record| record.format = record.format.max(level.number())) }
+        if self.level() >= level {
+            Ok(())
+        } else {
+            self.rewrite(|record| record.format = record.format.max(level.number()))
+        }
     }
 
-    /// Records that this node's state has diverged from the majority's. The node never starts from this directory again.
+    /// Records that this node's state has diverged from the majority's. The node never starts from
+    /// this directory again.
     ///
     /// # Errors
     /// Returns I/O errors.
@@ -141,12 +187,14 @@ impl DataDir {
         self.record.lock().condemned
     }
 
-    /// Records that the site of the node at `address` has replaced this node's site. The node never starts from this directory again.
+    /// Records that the site of the node at `address` has replaced this node's site. The node never
+    /// starts from this directory again.
     pub(crate) fn mark_superseded(&self, address: &str) -> Result<(), OpenError> {
         self.rewrite(|record| address.clone_into(&mut record.succeeded_at))
     }
 
-    /// Returns the address of a node of the site that has replaced this node's site, if there is one.
+    /// Returns the address of a node of the site that has replaced this node's site, if there is
+    /// one.
     #[must_use]
     pub fn superseded_by(&self) -> Option<String> {
         Some(self.record.lock().succeeded_at.clone()).filter(|address| !address.is_empty())
@@ -158,20 +206,23 @@ impl DataDir {
         self.record.lock().rehearsal
     }
 
-    /// Permanently marks the directory as a rehearsal. Version 0.2 would ignore the flag, so the format is raised to one that it refuses.
+    /// Permanently marks the directory as a rehearsal. Version 0.2 would ignore the flag, so the
+    /// format is raised to one that it refuses.
     pub(crate) fn make_rehearsal(&self) -> Result<(), OpenError> {
         self.raise_format(FeatureLevel::Three)?;
         self.rewrite(|record| record.rehearsal = true)
     }
 
-    /// Returns whether the site required authentication when the node last ran. The value survives when the node's data is moved aside.
+    /// Returns whether the site required authentication when the node last ran. The value survives
+    /// when the node's data is moved aside.
     pub(crate) fn was_auth_required(&self) -> bool {
         self.auth_required.load(Ordering::Relaxed)
     }
 
     /// Durably records whether the site requires authentication.
     pub(crate) fn set_auth_required(&self, auth_required: bool) -> Result<(), OpenError> {
-        write_auth_required(&self.path, auth_required).map_err(|e| OpenError::io(&self.path, &e))?;
+        write_auth_required(&self.path, auth_required)
+            .map_err(|e| OpenError::io(&self.path, &e))?;
         self.auth_required.store(auth_required, Ordering::Relaxed);
         Ok(())
     }
@@ -186,20 +237,25 @@ impl DataDir {
         Ok(())
     }
 
-    /// Creates an empty staging directory inside this one, in which the replacement data is prepared.
+    /// Creates an empty staging directory inside this one, in which the replacement data is
+    /// prepared.
     pub(crate) fn create_draft(&self, name: &Name) -> Result<Self, OpenError> {
         let path = self.path.join(DRAFT);
         ignore_not_found(std::fs::remove_dir_all(&path)).map_err(|e| OpenError::io(&path, &e))?;
         Self::open(&path, name)
     }
 
-    /// Replaces the node's data with the draft. Returns the path to which the previous data was moved, if the node had any.
+    /// Replaces the node's data with the draft. Returns the path to which the previous data was
+    /// moved, if the node had any.
     ///
-    /// A single rename is the commit point. A crash before it changes nothing. After a crash that follows it, the next open completes the
-    /// replacement.
+    /// A single rename is the commit point. A crash before it changes nothing. After a crash that
+    /// follows it, the next open completes the replacement.
     pub(crate) fn replace_with(self, draft: Self) -> Result<Option<PathBuf>, OpenError> {
-        let committed = std::fs::rename(draft.path, self.path.join(COMMITTED_DRAFT)).and_then(|()| files::sync_dir(&self.path));
-        committed.and_then(|()| finish_replacement(&self.path)).map_err(|e| OpenError::io(&self.path, &e))
+        let committed = std::fs::rename(draft.path, self.path.join(COMMITTED_DRAFT))
+            .and_then(|()| files::sync_dir(&self.path));
+        committed
+            .and_then(|()| finish_replacement(&self.path))
+            .map_err(|e| OpenError::io(&self.path, &e))
     }
 
     /// Durably stores the node's identity. Must be called only once.
@@ -207,26 +263,42 @@ impl DataDir {
     /// # Errors
     /// Returns I/O errors.
     pub fn set_identity(&self, identity: Identity) -> Result<(), OpenError> {
-        self.rewrite(|record| (record.site_id, record.node_id) = (identity.site_id.to_vec(), identity.node_id.0))
+        self.rewrite(|record| {
+            (record.site_id, record.node_id) = (identity.site_id.to_vec(), identity.node_id.0)
+        })
     }
 
-    /// Moves the node's data aside, and returns its new path. At its next start, the node joins the site of the node at `to` as a new node.
+    /// Moves the node's data aside, and returns its new path. At its next start, the node joins the
+    /// site of the node at `to` as a new node.
     ///
     /// # Errors
     /// Returns I/O errors.
-    pub fn reset_for_rejoin(&self, to: &str, code: Option<&JoinCode>) -> Result<PathBuf, OpenError> {
-        let archive = archive_data(&self.path, "left").map_err(|e| OpenError::io(&self.path, &e))?;
+    pub fn reset_for_rejoin(
+        &self,
+        to: &str,
+        code: Option<&JoinCode>,
+    ) -> Result<PathBuf, OpenError> {
+        let archive =
+            archive_data(&self.path, "left").map_err(|e| OpenError::io(&self.path, &e))?;
         let code = code.map(|code| format!("\n{code}")).unwrap_or_default();
-        files::write_private(&self.path.join(REJOIN_FILE), &[to.as_bytes(), code.as_bytes()]).map_err(|e| OpenError::io(&self.path, &e))?;
+        files::write_private(
+            &self.path.join(REJOIN_FILE),
+            &[to.as_bytes(), code.as_bytes()],
+        )
+        .map_err(|e| OpenError::io(&self.path, &e))?;
         Ok(archive)
     }
 
-    /// Returns the address and join code that [`DataDir::reset_for_rejoin`] stored, if a rejoin is pending.
+    /// Returns the address and join code that [`DataDir::reset_for_rejoin`] stored, if a rejoin is
+    /// pending.
     #[must_use]
     pub fn pending_rejoin(&self) -> Option<(String, Option<JoinCode>)> {
         let text = std::fs::read_to_string(self.path.join(REJOIN_FILE)).ok()?;
         let mut lines = text.lines();
-        Some((lines.next()?.to_owned(), lines.next().and_then(|code| code.parse().ok())))
+        Some((
+            lines.next()?.to_owned(),
+            lines.next().and_then(|code| code.parse().ok()),
+        ))
     }
 
     /// Records that the pending rejoin is complete.
@@ -242,11 +314,15 @@ impl DataDir {
         drop(self.lock.lock().take());
     }
 
-    /// Handles unreadable data, and returns the error to report. Data from a newer version is left in place. Corrupt data is moved aside.
+    /// Handles unreadable data, and returns the error to report. Data from a newer version is left
+    /// in place. Corrupt data is moved aside.
     #[must_use]
     pub fn handle_unreadable(&self, corruption: &Corruption) -> OpenError {
         match corruption {
-            Corruption::Newer(detail) => OpenError::Newer { path: self.path.clone(), detail: detail.clone() },
+            Corruption::Newer(detail) => OpenError::Newer {
+                path: self.path.clone(),
+                detail: detail.clone(),
+            },
             corruption => self.set_aside(&corruption.to_string()),
         }
     }
@@ -260,12 +336,19 @@ impl DataDir {
 
 /// The file that holds the address and join code of a pending rejoin.
 const REJOIN_FILE: &str = "joins";
-/// An empty file that exists while the site requires authentication. It is not one of the [`PARTS`], so it stays when they are moved.
+/// An empty file that exists while the site requires authentication. It is not one of the
+/// [`PARTS`], so it stays when they are moved.
 const AUTH_REQUIRED_FILE: &str = "closed";
 /// The files and directories that hold the node's data and identity. The identity is moved last.
-const PARTS: [&str; 5] = ["log", "entries", "snapshot", labkeeper_keys::FOLDER, "identity"];
-/// The names of the staging directory of a restored or recovered site: while it is written, once it is complete, and once the previous data
-/// has been moved aside.
+const PARTS: [&str; 5] = [
+    "log",
+    "entries",
+    "snapshot",
+    labkeeper_keys::FOLDER,
+    "identity",
+];
+/// The names of the staging directory of a restored or recovered site: while it is written, once it
+/// is complete, and once the previous data has been moved aside.
 const DRAFT: &str = "successor.draft";
 const COMMITTED_DRAFT: &str = "successor.decided";
 const MOVING: &str = "successor.moving";
@@ -275,7 +358,10 @@ fn finish_replacement(path: &Path) -> io::Result<Option<PathBuf>> {
     let (committed, moving) = (path.join(COMMITTED_DRAFT), path.join(MOVING));
     let mut archive = None;
     if committed.exists() {
-        if PARTS.iter().any(|part| *part != "identity" && path.join(part).exists()) {
+        if PARTS
+            .iter()
+            .any(|part| *part != "identity" && path.join(part).exists())
+        {
             archive = Some(archive_data(path, "before")?);
         }
         ignore_not_found(std::fs::remove_file(path.join(REJOIN_FILE)))?;
@@ -290,16 +376,28 @@ fn finish_replacement(path: &Path) -> io::Result<Option<PathBuf>> {
 }
 
 fn move_parts(from: &Path, to: &Path) -> io::Result<()> {
-    PARTS.iter().try_for_each(|part| ignore_not_found(std::fs::rename(from.join(part), to.join(part))))?;
+    PARTS
+        .iter()
+        .try_for_each(|part| ignore_not_found(std::fs::rename(from.join(part), to.join(part))))?;
     files::sync_dir(to).and_then(|()| files::sync_dir(from))
 }
 
 fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    result.or_else(|error| {
+        if error.kind() == io::ErrorKind::NotFound {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
 }
 
 fn lock(path: &Path) -> Result<File, OpenError> {
-    let file = OpenOptions::new().write(true).create(true).truncate(false).open(path.join("lock"));
+    let file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path.join("lock"));
     let file = file.map_err(|e| OpenError::io(path, &e))?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),
@@ -313,54 +411,88 @@ enum IdentityReadError {
     Corrupt,
 }
 
-/// Reads the identity file. Its layout is the CRC-32 of the rest (4 bytes, little endian), followed by a `v1::DataDirRecord`.
+/// Reads the identity file. Its layout is the CRC-32 of the rest (4 bytes, little endian), followed
+/// by a `v1::DataDirRecord`.
 fn read_identity(path: &Path) -> Result<Option<v1::DataDirRecord>, IdentityReadError> {
     let bytes = match std::fs::read(path.join("identity")) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(IdentityReadError::Io(error)),
     };
-    let (crc, rest) = bytes.split_first_chunk::<4>().ok_or(IdentityReadError::Corrupt)?;
+    let (crc, rest) = bytes
+        .split_first_chunk::<4>()
+        .ok_or(IdentityReadError::Corrupt)?;
     if u32::from_le_bytes(*crc) != crc32fast::hash(rest) {
         return Err(IdentityReadError::Corrupt);
     }
     let record = v1::DataDirRecord::decode(rest).map_err(|_| IdentityReadError::Corrupt)?;
     let readable = record.format > FORMAT || (record.format > 0 && record.instance.len() == 16);
-    if readable { Ok(Some(record)) } else { Err(IdentityReadError::Corrupt) }
+    if readable {
+        Ok(Some(record))
+    } else {
+        Err(IdentityReadError::Corrupt)
+    }
 }
 
 fn write_identity(path: &Path, record: &v1::DataDirRecord) -> io::Result<()> {
     let bytes = record.encode_to_vec();
-    files::write(&path.join("identity"), &[&crc32fast::hash(&bytes).to_le_bytes(), &bytes])
+    files::write(
+        &path.join("identity"),
+        &[&crc32fast::hash(&bytes).to_le_bytes(), &bytes],
+    )
 }
 
 fn write_auth_required(path: &Path, auth_required: bool) -> io::Result<()> {
     if auth_required {
         return files::write(&path.join(AUTH_REQUIRED_FILE), &[]);
     }
-    ignore_not_found(std::fs::remove_file(path.join(AUTH_REQUIRED_FILE))).and_then(|()| files::sync_dir(path))
+    ignore_not_found(std::fs::remove_file(path.join(AUTH_REQUIRED_FILE)))
+        .and_then(|()| files::sync_dir(path))
 }
 
 fn set_aside(path: &Path, detail: &str) -> OpenError {
-    // Version 0.2 did not record whether the site requires authentication, and the corrupt log cannot be consulted. A site with keys is
-    // assumed to require it.
+    // Version 0.2 did not record whether the site requires authentication, and the corrupt log
+    // cannot be consulted. A site with keys is assumed to require it.
     let has_keys = path.join(labkeeper_keys::FOLDER).join("ca.crt").exists();
-    let marked = if has_keys { write_auth_required(path, true) } else { Ok(()) };
+    let marked = if has_keys {
+        write_auth_required(path, true)
+    } else {
+        Ok(())
+    };
     match marked.and_then(|()| archive_data(path, "damaged")) {
-        Ok(archive_dir) => OpenError::Corrupt { path: path.into(), detail: detail.to_owned(), archive_dir },
-        Err(error) => OpenError::Unusable { path: path.into(), detail: format!("{detail}, and the data cannot be moved aside: {error}") },
+        Ok(archive_dir) => OpenError::Corrupt {
+            path: path.into(),
+            detail: detail.to_owned(),
+            archive_dir,
+        },
+        Err(error) => OpenError::Unusable {
+            path: path.into(),
+            detail: format!("{detail}, and the data cannot be moved aside: {error}"),
+        },
     }
 }
 
-/// Moves the identity, log, snapshots and keys into a new subdirectory, and returns its path. The subdirectory is on the same disk, so
-/// nothing is copied. The lock file stays in place, so no other process can take the directory meanwhile.
+/// Moves the identity, log, snapshots and keys into a new subdirectory, and returns its path. The
+/// subdirectory is on the same disk, so nothing is copied. The lock file stays in place, so no
+/// other process can take the directory meanwhile.
 ///
-/// The identity is moved last. A crash in between therefore leaves a directory whose log is detectably missing, never one that wrongly
-/// looks new.
+/// The identity is moved last. A crash in between therefore leaves a directory whose log is
+/// detectably missing, never one that wrongly looks new.
 fn archive_data(path: &Path, prefix: &str) -> io::Result<PathBuf> {
-    let seconds = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs());
-    let candidates = (0..).map(|n: u32| path.join(if n == 0 { format!("{prefix}-{seconds}") } else { format!("{prefix}-{seconds}-{n}") }));
-    let archive = candidates.into_iter().find(|archive| !archive.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
+    let seconds = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |d| d.as_secs());
+    let candidates = (0..).map(|n: u32| {
+        path.join(if n == 0 {
+            format!("{prefix}-{seconds}")
+        } else {
+            format!("{prefix}-{seconds}-{n}")
+        })
+    });
+    let archive = candidates
+        .into_iter()
+        .find(|archive| !archive.exists())
+        .ok_or(io::ErrorKind::AlreadyExists)?;
     std::fs::create_dir(&archive)?;
     move_parts(path, &archive)?;
     Ok(archive)

@@ -1,13 +1,15 @@
-//! The storage interface of the log: a sequence of entries, and a few small named values called marks. Changes are committed in rounds,
-//! which are durable when the commit returns.
+//! The storage interface of the log: a sequence of entries, and a few small named values called
+//! marks. Changes are committed in rounds, which are durable when the commit returns.
 //!
-//! The trait is small so that it can have one implementation for each data directory format, and another for the simulation. Corruption is
-//! reported as an `InvalidData` error that wraps a [`Corruption`].
+//! The trait is small so that it can have one implementation for each data directory format, and
+//! another for the simulation. Corruption is reported as an `InvalidData` error that wraps a
+//! [`Corruption`].
 
 use bytes::Bytes;
 use std::io;
 
-/// Mark: the instance id of the data directory that the log belongs to. It is written first, so a log without it has been emptied.
+/// Mark: the instance id of the data directory that the log belongs to. It is written first, so a
+/// log without it has been emptied.
 pub const INSTANCE: &str = "birth";
 /// Mark: the vote.
 pub const VOTE: &str = "vote";
@@ -21,11 +23,13 @@ pub const SNAPSHOT: &str = "snapshot";
 /// One change of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DiskOp {
-    /// Appends an entry. If its index does not follow the last entry, the earlier entries are discarded and the log restarts at this index.
+    /// Appends an entry. If its index does not follow the last entry, the earlier entries are
+    /// discarded and the log restarts at this index.
     Append(u64, Bytes),
     /// Removes the entries from this index on.
     Truncate(u64),
-    /// Declares that entries below this index will not be read again. Their space is reclaimed gradually.
+    /// Declares that entries below this index will not be read again. Their space is reclaimed
+    /// gradually.
     Purge(u64),
     /// Sets a mark.
     Mark(&'static str, Vec<u8>),
@@ -45,11 +49,13 @@ impl DiskOp {
 
 /// Entries and marks that survive a power cut.
 pub trait Disk: Send + Sync + 'static {
-    /// Applies the operations, and returns once they are durable. A power cut before that may persist some of them: the marks, or the marks
-    /// and a prefix of the other operations. Only one thread calls this.
+    /// Applies the operations, and returns once they are durable. A power cut before that may
+    /// persist some of them: the marks, or the marks and a prefix of the other operations. Only one
+    /// thread calls this.
     ///
     /// # Errors
-    /// Returns I/O errors, or `Other` for errors of the storage engine. After an error, the state of the disk is unknown.
+    /// Returns I/O errors, or `Other` for errors of the storage engine. After an error, the state
+    /// of the disk is unknown.
     fn commit(&self, ops: Vec<DiskOp>) -> io::Result<()>;
 
     /// Returns the existing entries with `from <= index < to`, in order.
@@ -83,7 +89,8 @@ pub enum Corruption {
     /// The data contradicts other stored data.
     #[error("{0}")]
     Inconsistent(String),
-    /// The data is intact, but a newer version wrote it and this version cannot decode it. This case is not corruption.
+    /// The data is intact, but a newer version wrote it and this version cannot decode it. This
+    /// case is not corruption.
     #[error("{0}")]
     Newer(String),
 }

@@ -1,6 +1,8 @@
-//! Records where the log ends, in a file outside the log, so that a log that has lost acknowledged entries is detected.
+//! Records where the log ends, in a file outside the log, so that a log that has lost acknowledged
+//! entries is detected.
 //!
-//! The log alone cannot distinguish a lost end from a write that a power cut has torn. The mark can, because it is never ahead of the log:
+//! The log alone cannot distinguish a lost end from a write that a power cut has torn. The mark
+//! can, because it is never ahead of the log:
 //!
 //! ```text
 //!   append:     commit to the log, durably ──► write the mark, without a sync
@@ -8,11 +10,12 @@
 //!   stop:       sync the mark
 //! ```
 //!
-//! An append therefore costs no second sync. After `kill -9` the mark is exact. After a power cut it may be as old as the kernel's
-//! write-back interval, about 30 s. A mark that is missing, damaged or from another data directory is ignored.
+//! An append therefore costs no second sync. After `kill -9` the mark is exact. After a power cut
+//! it may be as old as the kernel's write-back interval, about 30 s. A mark that is missing,
+//! damaged or from another data directory is ignored.
 //!
-//! Layout of `log-end`, little endian: the index after the last entry (8 bytes), then the CRC-32 of the directory's instance id and that
-//! index (4 bytes).
+//! Layout of `log-end`, little endian: the index after the last entry (8 bytes), then the CRC-32 of
+//! the directory's instance id and that index (4 bytes).
 
 use crate::store::disk::{Disk, DiskOp};
 use bytes::Bytes;
@@ -34,8 +37,17 @@ pub(crate) struct EndMarkedDisk {
 
 impl EndMarkedDisk {
     /// Reads the mark in a data directory, or creates it.
-    pub(crate) fn open(disk: Arc<dyn Disk>, folder: &dyn Folder, instance: [u8; 16]) -> io::Result<Self> {
-        let marked = Self { disk, file: folder.open(FILE)?, instance, end: AtomicU64::new(0) };
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        folder: &dyn Folder,
+        instance: [u8; 16],
+    ) -> io::Result<Self> {
+        let marked = Self {
+            disk,
+            file: folder.open(FILE)?,
+            instance,
+            end: AtomicU64::new(0),
+        };
         let mut record = [0; RECORD_BYTES];
         if marked.file.size()? >= RECORD_BYTES as u64 {
             marked.file.read(&mut record, 0)?;
@@ -95,7 +107,11 @@ impl Disk for EndMarkedDisk {
             self.file.sync()?;
         }
         self.disk.commit(ops)?;
-        if end == self.end() { Ok(()) } else { self.write(end) }
+        if end == self.end() {
+            Ok(())
+        } else {
+            self.write(end)
+        }
     }
 
     fn entries(&self, from: u64, to: u64) -> io::Result<Vec<(u64, Bytes)>> {
@@ -109,7 +125,8 @@ impl Disk for EndMarkedDisk {
 
 impl Drop for EndMarkedDisk {
     fn drop(&mut self) {
-        // A failed sync is harmless. An older mark is still correct, but detects fewer lost entries.
+        // A failed sync is harmless. An older mark is still correct, but detects fewer lost
+        // entries.
         let _ = self.file.sync();
     }
 }
@@ -139,22 +156,34 @@ mod tests {
     }
 
     fn append(indexes: std::ops::Range<u64>) -> Vec<DiskOp> {
-        indexes.map(|index| DiskOp::Append(index, "entry".into())).collect()
+        indexes
+            .map(|index| DiskOp::Append(index, "entry".into()))
+            .collect()
     }
 
     /// Appends, truncates and appends until the power fails. Returns where the log ends.
     fn run(folder: &SimulatedDisk) -> u64 {
         let log = Arc::new(PoweredLog(MemoryDisk::default(), folder.clone()));
         // The second process starts from a mark that the first has synced.
-        for rounds in [vec![append(0..5), append(5..9)], vec![vec![DiskOp::Truncate(3)], append(3..4), append(4..7)]] {
-            let Ok(marked) = EndMarkedDisk::open(log.clone(), folder, [1; 16]) else { break };
+        for rounds in [
+            vec![append(0..5), append(5..9)],
+            vec![vec![DiskOp::Truncate(3)], append(3..4), append(4..7)],
+        ] {
+            let Ok(marked) = EndMarkedDisk::open(log.clone(), folder, [1; 16]) else {
+                break;
+            };
             let _ = rounds.into_iter().try_for_each(|ops| marked.commit(ops));
         }
-        log.entries(0, u64::MAX).expect("in memory").last().map_or(0, |(index, _)| index + 1)
+        log.entries(0, u64::MAX)
+            .expect("in memory")
+            .last()
+            .map_or(0, |(index, _)| index + 1)
     }
 
     fn marked_end(folder: &SimulatedDisk, instance: [u8; 16]) -> u64 {
-        EndMarkedDisk::open(Arc::new(MemoryDisk::default()), folder, instance).expect("the power is on").end()
+        EndMarkedDisk::open(Arc::new(MemoryDisk::default()), folder, instance)
+            .expect("the power is on")
+            .end()
     }
 
     #[test]
@@ -165,7 +194,10 @@ mod tests {
             let folder = SimulatedDisk::cut_at(step);
             let end = run(&folder);
             for crash_mode in [CrashMode::Lost, CrashMode::Kept] {
-                assert!(marked_end(&folder.after_crash(crash_mode), [1; 16]) <= end, "step {step}, {crash_mode:?}");
+                assert!(
+                    marked_end(&folder.after_crash(crash_mode), [1; 16]) <= end,
+                    "step {step}, {crash_mode:?}"
+                );
             }
         }
     }

@@ -1,16 +1,19 @@
-//! Caches the newest log entries in memory. It holds every entry that is not durable yet, because those cannot be read from the disk. It
-//! also holds as many durable entries as fit, because followers and the state machine read recent entries.
+//! Caches the newest log entries in memory. It holds every entry that is not durable yet, because
+//! those cannot be read from the disk. It also holds as many durable entries as fit, because
+//! followers and the state machine read recent entries.
 //!
-//! An entry may be evicted once the write that carried it is durable. Writes are identified by a sequence number, not by log index: after a
-//! truncation the same index is written again, and the first write may be durable while the second is not.
+//! An entry may be evicted once the write that carried it is durable. Writes are identified by a
+//! sequence number, not by log index: after a truncation the same index is written again, and the
+//! first write may be durable while the second is not.
 
 use crate::types::Entry;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 
-/// Maximum size of the cached durable entries. It covers a second at the highest write rate (20,000 setpoints of 200 bytes a second
-/// are 4 MB/s), so a briefly delayed follower is served from memory. Entries that are not durable yet do not count towards this limit. They
-/// are limited to `writer::QUEUE_LEN_MAX` appends.
+/// Maximum size of the cached durable entries. It covers a second at the highest write rate (20,000
+/// setpoints of 200 bytes a second are 4 MB/s), so a briefly delayed follower is served from
+/// memory. Entries that are not durable yet do not count towards this limit. They are limited to
+/// `writer::QUEUE_LEN_MAX` appends.
 pub(super) const CACHE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The memory that an entry uses in addition to its commands.
 const ENTRY_OVERHEAD: usize = 128;
@@ -37,15 +40,24 @@ impl EntryCache {
 
     pub(super) fn insert(&mut self, write: u64, entry: Entry) {
         self.bytes += memory_size(&entry);
-        if let Some(old) = self.entries.insert(entry.log_id.index, CachedEntry { entry, write }) {
+        if let Some(old) = self
+            .entries
+            .insert(entry.log_id.index, CachedEntry { entry, write })
+        {
             self.bytes -= memory_size(&old.entry);
         }
     }
 
-    /// Records that all writes up to this one are durable, and evicts durable entries while the cache is too large.
+    /// Records that all writes up to this one are durable, and evicts durable entries while the
+    /// cache is too large.
     pub(super) fn mark_durable(&mut self, write: u64) {
         self.durable = self.durable.max(write);
-        while self.bytes > CACHE_BYTES_MAX && self.entries.first_key_value().is_some_and(|(_, cached)| cached.write <= self.durable) {
+        while self.bytes > CACHE_BYTES_MAX
+            && self
+                .entries
+                .first_key_value()
+                .is_some_and(|(_, cached)| cached.write <= self.durable)
+        {
             if let Some((_, cached)) = self.entries.pop_first() {
                 self.bytes -= memory_size(&cached.entry);
             }
@@ -55,17 +67,24 @@ impl EntryCache {
     /// Removes the entries from `index` on.
     pub(super) fn truncate(&mut self, index: u64) {
         let removed = self.entries.split_off(&index);
-        self.bytes -= removed.values().map(|cached| memory_size(&cached.entry)).sum::<usize>();
+        self.bytes -= removed
+            .values()
+            .map(|cached| memory_size(&cached.entry))
+            .sum::<usize>();
     }
 
     /// Removes the entries up to and including `index`.
     pub(super) fn purge(&mut self, index: u64) {
         let retained = self.entries.split_off(&index.saturating_add(1));
         let removed = std::mem::replace(&mut self.entries, retained);
-        self.bytes -= removed.values().map(|cached| memory_size(&cached.entry)).sum::<usize>();
+        self.bytes -= removed
+            .values()
+            .map(|cached| memory_size(&cached.entry))
+            .sum::<usize>();
     }
 
-    /// Returns the first cached index, or `None` if the cache is empty. All later entries of the log are cached too.
+    /// Returns the first cached index, or `None` if the cache is empty. All later entries of the
+    /// log are cached too.
     pub(super) fn first(&self) -> Option<u64> {
         self.entries.first_key_value().map(|(index, _)| *index)
     }
@@ -91,8 +110,17 @@ mod tests {
     use labkeeper_model::NodeId;
 
     fn entry(index: u64, bytes: usize) -> Entry {
-        let log_id = LogId { leader_id: LeaderId { term: 1, node_id: NodeId(1) }, index };
-        Entry { log_id, payload: Payload::Normal(EncodedBatch(vec![0; bytes].into())) }
+        let log_id = LogId {
+            leader_id: LeaderId {
+                term: 1,
+                node_id: NodeId(1),
+            },
+            index,
+        };
+        Entry {
+            log_id,
+            payload: Payload::Normal(EncodedBatch(vec![0; bytes].into())),
+        }
     }
 
     fn cached_indexes(cache: &EntryCache) -> Vec<u64> {
@@ -123,7 +151,11 @@ mod tests {
         cache.insert(second, entry(7, CACHE_BYTES_MAX));
         cache.insert(second, entry(8, CACHE_BYTES_MAX));
         cache.mark_durable(first);
-        assert_eq!(cached_indexes(&cache), [7, 8], "the disk has the first entry 7, not this one");
+        assert_eq!(
+            cached_indexes(&cache),
+            [7, 8],
+            "the disk has the first entry 7, not this one"
+        );
         cache.mark_durable(second);
         assert_eq!(cached_indexes(&cache), Vec::<u64>::new());
     }

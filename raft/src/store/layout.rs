@@ -1,4 +1,5 @@
-//! The byte layout of the log's keys and values in sled. The format is stable: later versions and version 0.1 must be able to read it.
+//! The byte layout of the log's keys and values in sled. The format is stable: later versions and
+//! version 0.1 must be able to read it.
 //!
 //! ```text
 //!   key of an entry   'e' | index, 8 bytes | part, 2 bytes             big endian, so that keys sort as indexes do
@@ -18,9 +19,9 @@ use bytes::{Bytes, BytesMut};
 /// A key and its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
 
-/// Maximum number of entry bytes in one value. sled does not sync records longer than 131,020 bytes, and it writes a whole page as one
-/// record. A page has up to 17 pairs before a split, and up to 20 during a merge. Even 24 pairs of 4 KiB take only 99,000 bytes with their
-/// keys.
+/// Maximum number of entry bytes in one value. sled does not sync records longer than 131,020
+/// bytes, and it writes a whole page as one record. A page has up to 17 pairs before a split, and
+/// up to 20 during a merge. Even 24 pairs of 4 KiB take only 99,000 bytes with their keys.
 pub const PART_BYTES_MAX: usize = 4 * 1024;
 /// The part size that version 0.1 used.
 pub const PART_BYTES_0_1: usize = 256 * 1024;
@@ -40,7 +41,10 @@ pub fn entry_key(index: u64, part: u16) -> Vec<u8> {
 pub fn parse_entry_key(key: &[u8]) -> Option<(u64, u16)> {
     let (tag, rest) = key.split_first()?;
     let (index, part) = rest.split_first_chunk::<8>()?;
-    (*tag == b'e').then_some((u64::from_be_bytes(*index), u16::from_be_bytes(part.try_into().ok()?)))
+    (*tag == b'e').then_some((
+        u64::from_be_bytes(*index),
+        u16::from_be_bytes(part.try_into().ok()?),
+    ))
 }
 
 /// Returns a key that sorts after every entry key.
@@ -54,8 +58,8 @@ pub fn mark_key(name: &str) -> Vec<u8> {
     [b"m", name.as_bytes()].concat()
 }
 
-/// Splits an entry into key-value pairs. There can be at most 65,535 parts, which is 256 MiB with parts of 4 KiB. `log::ENTRY_BYTES_MAX` is
-/// below that.
+/// Splits an entry into key-value pairs. There can be at most 65,535 parts, which is 256 MiB with
+/// parts of 4 KiB. `log::ENTRY_BYTES_MAX` is below that.
 #[must_use]
 pub fn entry_pairs(index: u64, bytes: &[u8], part_bytes: usize) -> Vec<Pair> {
     let parts = u16::try_from(bytes.len().div_ceil(part_bytes).max(1)).unwrap_or(u16::MAX);
@@ -82,21 +86,36 @@ pub fn mark_pair(name: &str, bytes: &[u8]) -> Pair {
 ///
 /// # Errors
 /// Returns [`Corruption`] if a value is corrupt or an entry lacks a part.
-pub fn entries(pairs: impl IntoIterator<Item = (Vec<u8>, Bytes)>) -> Result<Vec<(u64, Bytes)>, Corruption> {
+pub fn entries(
+    pairs: impl IntoIterator<Item = (Vec<u8>, Bytes)>,
+) -> Result<Vec<(u64, Bytes)>, Corruption> {
     let mut entries = vec![];
     let mut pairs = pairs.into_iter();
     while let Some((key, value)) = pairs.next() {
-        let (index, part) = parse_entry_key(&key).ok_or_else(|| Corruption::Newer(format!("unknown key {}", describe_key(&key))))?;
+        let (index, part) = parse_entry_key(&key)
+            .ok_or_else(|| Corruption::Newer(format!("unknown key {}", describe_key(&key))))?;
         let (parts, first) = decode_entry_value(&key, &value)?;
         if part != 0 || parts == 0 {
             return Err(Corruption::BadParts(index));
         }
-        entries.push((index, if parts == 1 { first } else { join(index, parts, &first, &mut pairs)? }));
+        entries.push((
+            index,
+            if parts == 1 {
+                first
+            } else {
+                join(index, parts, &first, &mut pairs)?
+            },
+        ));
     }
     Ok(entries)
 }
 
-fn join(index: u64, parts: u16, first: &Bytes, rest: &mut impl Iterator<Item = (Vec<u8>, Bytes)>) -> Result<Bytes, Corruption> {
+fn join(
+    index: u64,
+    parts: u16,
+    first: &Bytes,
+    rest: &mut impl Iterator<Item = (Vec<u8>, Bytes)>,
+) -> Result<Bytes, Corruption> {
     let mut joined = BytesMut::from(&first[..]);
     for part in 1..parts {
         let (key, value) = rest.next().ok_or(Corruption::BadParts(index))?;
@@ -112,7 +131,9 @@ fn join(index: u64, parts: u16, first: &Bytes, rest: &mut impl Iterator<Item = (
 /// Verifies the value of an entry key, and returns the entry's part count and this part's bytes.
 fn decode_entry_value(key: &[u8], value: &Bytes) -> Result<(u16, Bytes), Corruption> {
     let rest = verify_value(key, value)?;
-    let parts = rest.first_chunk::<2>().ok_or_else(|| Corruption::Truncated(describe_key(key)))?;
+    let parts = rest
+        .first_chunk::<2>()
+        .ok_or_else(|| Corruption::Truncated(describe_key(key)))?;
     Ok((u16::from_le_bytes(*parts), rest.slice(2..)))
 }
 
@@ -121,9 +142,15 @@ fn decode_entry_value(key: &[u8], value: &Bytes) -> Result<(u16, Bytes), Corrupt
 /// # Errors
 /// Returns [`Corruption`] if the value is corrupt or was written under another key.
 pub fn verify_value(key: &[u8], value: &Bytes) -> Result<Bytes, Corruption> {
-    let crc = value.first_chunk::<4>().ok_or_else(|| Corruption::Truncated(describe_key(key)))?;
+    let crc = value
+        .first_chunk::<4>()
+        .ok_or_else(|| Corruption::Truncated(describe_key(key)))?;
     let rest = value.slice(4..);
-    if u32::from_le_bytes(*crc) == checksum(key, &[&rest]) { Ok(rest) } else { Err(Corruption::Checksum(describe_key(key))) }
+    if u32::from_le_bytes(*crc) == checksum(key, &[&rest]) {
+        Ok(rest)
+    } else {
+        Err(Corruption::Checksum(describe_key(key)))
+    }
 }
 
 /// Formats a key for error messages, such as "entry 17 part 0" or "vote".

@@ -1,8 +1,9 @@
 //! Implements openraft's log storage on top of the single writer.
 //!
-//! `append` returns immediately. The entries are readable from the in-memory cache, and a callback notifies openraft when they are durable.
-//! `save_vote`, `truncate_after` and `purge` return only when they are durable. The committed index is written with the next entries.
-//! Losing it costs only a replay, because the leader sends it again.
+//! `append` returns immediately. The entries are readable from the in-memory cache, and a callback
+//! notifies openraft when they are durable. `save_vote`, `truncate_after` and `purge` return only
+//! when they are durable. The committed index is written with the next entries. Losing it costs
+//! only a replay, because the leader sends it again.
 
 use crate::codec::log::{encode_entry, encode_log_id, encode_vote};
 use crate::store::disk::{COMMITTED, Corruption, Disk, DiskOp, PURGED, VOTE};
@@ -20,13 +21,16 @@ use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-/// Maximum size of an encoded entry. Commands have a much lower limit (`propose::COMMAND_BYTES_MAX`, 32 MiB). This one only keeps the
-/// length fields of the disk formats from overflowing.
+/// Maximum size of an encoded entry. Commands have a much lower limit
+/// (`propose::COMMAND_BYTES_MAX`, 32 MiB). This one only keeps the length fields of the disk
+/// formats from overflowing.
 const ENTRY_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// Approximate size of one read, for a follower or for the state machine. 1 MiB takes 10 ms on a Gbit/s network, and is far below the
-/// largest message (`network::MESSAGE_BYTES_MAX`). A larger entry is read on its own.
+/// Approximate size of one read, for a follower or for the state machine. 1 MiB takes 10 ms on a
+/// Gbit/s network, and is far below the largest message (`network::MESSAGE_BYTES_MAX`). A larger
+/// entry is read on its own.
 const READ_BYTES_MAX: usize = 1024 * 1024;
-/// Maximum number of entries in one disk read. It limits how much is read and then discarded because it exceeds [`READ_BYTES_MAX`].
+/// Maximum number of entries in one disk read. It limits how much is read and then discarded
+/// because it exceeds [`READ_BYTES_MAX`].
 const READ_ENTRIES_MAX: u64 = 64;
 
 /// The log of one node. Clones share it.
@@ -52,7 +56,12 @@ struct State {
 
 impl<Rt> Clone for LogStore<Rt> {
     fn clone(&self) -> Self {
-        Self { disk: self.disk.clone(), writer: self.writer.clone(), state: self.state.clone(), _runtime: PhantomData }
+        Self {
+            disk: self.disk.clone(),
+            writer: self.writer.clone(),
+            state: self.state.clone(),
+            _runtime: PhantomData,
+        }
     }
 }
 
@@ -61,15 +70,43 @@ impl<Rt> LogStore<Rt> {
     ///
     /// # Errors
     /// Returns I/O errors, or `InvalidData` for corruption.
-    pub fn open(disk: Arc<dyn Disk>, writer: Arc<dyn Writer>) -> io::Result<(Self, Option<String>)> {
-        let RecoveredLog { vote, committed, purged, snapshot, last, first } = recover::recover(&*disk)?;
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        writer: Arc<dyn Writer>,
+    ) -> io::Result<(Self, Option<String>)> {
+        let RecoveredLog {
+            vote,
+            committed,
+            purged,
+            snapshot,
+            last,
+            first,
+        } = recover::recover(&*disk)?;
         if first > 0 {
-            // Repeat the purge, because a crash may have occurred between writing its mark and removing the entries. The writer reports any
-            // error.
-            writer.submit(Submission { ops: vec![DiskOp::Purge(first)], done: Box::new(drop) });
+            // Repeat the purge, because a crash may have occurred between writing its mark and
+            // removing the entries. The writer reports any error.
+            writer.submit(Submission {
+                ops: vec![DiskOp::Purge(first)],
+                done: Box::new(drop),
+            });
         }
-        let state = State { vote, committed, purged, last, first, ..State::default() };
-        Ok((Self { disk, writer, state: Arc::new(Mutex::new(state)), _runtime: PhantomData }, snapshot))
+        let state = State {
+            vote,
+            committed,
+            purged,
+            last,
+            first,
+            ..State::default()
+        };
+        Ok((
+            Self {
+                disk,
+                writer,
+                state: Arc::new(Mutex::new(state)),
+                _runtime: PhantomData,
+            },
+            snapshot,
+        ))
     }
 
     /// Submits the operations, and waits until they are durable.
@@ -77,8 +114,8 @@ impl<Rt> LogStore<Rt> {
         write(&*self.writer, ops).await
     }
 
-    /// Returns a prefix of the entries in `[from, to)`, of about [`READ_BYTES_MAX`] at most. The result is empty only if the log has no
-    /// entry in that range.
+    /// Returns a prefix of the entries in `[from, to)`, of about [`READ_BYTES_MAX`] at most. The
+    /// result is empty only if the log has no entry in that range.
     fn read(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let mut missing = None;
         loop {
@@ -94,15 +131,24 @@ impl<Rt> LogStore<Rt> {
                 if from >= in_memory_from {
                     return Ok(take_up_to_read_limit(state.cache.range(from..to).cloned()));
                 }
-                (from, to.min(in_memory_from).min(from.saturating_add(READ_ENTRIES_MAX)))
+                (
+                    from,
+                    to.min(in_memory_from)
+                        .min(from.saturating_add(READ_ENTRIES_MAX)),
+                )
             };
-            let found = (from..).zip(self.disk.entries(from, to)?).take_while(|(expected, (index, _))| expected == index);
-            let entries: Vec<Entry> = found.map(|(index, (_, bytes))| recover::decode(index, bytes)).collect::<Result<_, _>>()?;
+            let found = (from..)
+                .zip(self.disk.entries(from, to)?)
+                .take_while(|(expected, (index, _))| expected == index);
+            let entries: Vec<Entry> = found
+                .map(|(index, (_, bytes))| recover::decode(index, bytes))
+                .collect::<Result<_, _>>()?;
             let batch = take_up_to_read_limit(entries.into_iter());
             if !batch.is_empty() {
                 return Ok(batch);
             }
-            // A purge or a truncation may have occurred between reading the state and reading the disk. Retry once.
+            // A purge or a truncation may have occurred between reading the state and reading the
+            // disk. Retry once.
             if missing.replace(from) == Some(from) {
                 return Err(Corruption::MissingEntry(from).into());
             }
@@ -115,7 +161,9 @@ pub(crate) async fn write(writer: &dyn Writer, ops: Vec<DiskOp>) -> io::Result<(
     let (sender, receiver) = futures::channel::oneshot::channel();
     let done = Box::new(move |result| drop(sender.send(result)));
     writer.submit(Submission { ops, done });
-    receiver.await.unwrap_or_else(|_| Err(io::Error::other("the log writer has stopped")))
+    receiver
+        .await
+        .unwrap_or_else(|_| Err(io::Error::other("the log writer has stopped")))
 }
 
 fn take_up_to_read_limit(entries: impl Iterator<Item = Entry>) -> Vec<Entry> {
@@ -155,27 +203,45 @@ impl<Rt: AsyncRuntime> RaftLogReader<Types<Rt>> for LogStore<Rt> {
         let mut all = vec![];
         loop {
             let batch = self.read(from, to)?;
-            let Some(last) = batch.last() else { return Ok(all) };
+            let Some(last) = batch.last() else {
+                return Ok(all);
+            };
             from = last.log_id.index.saturating_add(1);
             all.extend(batch);
         }
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, io::Error> {
         self.read(start, end)
     }
 
-    async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = Result<Entry, io::Error>> + Send
+    async fn entries_stream<R>(
+        &mut self,
+        range: R,
+    ) -> impl Stream<Item = Result<Entry, io::Error>> + Send
     where
         R: RangeBounds<u64> + Clone + Debug + Send,
     {
-        // Read in batches. At startup a node replays everything since its last snapshot, which may not fit into memory.
+        // Read in batches. At startup a node replays everything since its last snapshot, which may
+        // not fit into memory.
         let (from, to) = half_open(&range);
-        let chunks = futures::stream::try_unfold((self.clone(), from), move |(log, from)| async move {
-            let batch = log.read(from, to)?;
-            let next = batch.last().map(|entry| entry.log_id.index.saturating_add(1));
-            Ok::<_, io::Error>(next.map(|next| (futures::stream::iter(batch.into_iter().map(Ok)), (log, next))))
-        });
+        let chunks =
+            futures::stream::try_unfold((self.clone(), from), move |(log, from)| async move {
+                let batch = log.read(from, to)?;
+                let next = batch
+                    .last()
+                    .map(|entry| entry.log_id.index.saturating_add(1));
+                Ok::<_, io::Error>(next.map(|next| {
+                    (
+                        futures::stream::iter(batch.into_iter().map(Ok)),
+                        (log, next),
+                    )
+                }))
+            });
         Box::pin(futures::TryStreamExt::try_flatten(chunks))
     }
 
@@ -189,7 +255,10 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for LogStore<Rt> {
 
     async fn get_log_state(&mut self) -> Result<LogState<Types<Rt>>, io::Error> {
         let state = self.state.lock();
-        Ok(LogState { last_purged_log_id: state.purged, last_log_id: state.last.or(state.purged) })
+        Ok(LogState {
+            last_purged_log_id: state.purged,
+            last_log_id: state.last.or(state.purged),
+        })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -198,7 +267,8 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for LogStore<Rt> {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.state.lock().vote = Some(*vote);
-        self.write(vec![DiskOp::Mark(VOTE, encode_vote(vote))]).await
+        self.write(vec![DiskOp::Mark(VOTE, encode_vote(vote))])
+            .await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
@@ -212,7 +282,11 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for LogStore<Rt> {
         Ok(self.state.lock().committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types<Rt>>) -> Result<(), io::Error>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: IOFlushed<Types<Rt>>,
+    ) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
@@ -222,13 +296,20 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for LogStore<Rt> {
             let mut state = self.state.lock();
             let write = state.cache.next_write();
             if std::mem::take(&mut state.is_committed_dirty) {
-                ops.extend(state.committed.map(|id| DiskOp::Mark(COMMITTED, encode_log_id(&id))));
+                ops.extend(
+                    state
+                        .committed
+                        .map(|id| DiskOp::Mark(COMMITTED, encode_log_id(&id))),
+                );
             }
             for entry in entries {
                 let index = entry.log_id.index;
                 let bytes = encode_entry(&entry);
                 if bytes.len() > ENTRY_BYTES_MAX {
-                    return Err(io::Error::other(format!("entry {index} of {} bytes is too large", bytes.len())));
+                    return Err(io::Error::other(format!(
+                        "entry {index} of {} bytes is too large",
+                        bytes.len()
+                    )));
                 }
                 ops.push(DiskOp::Append(index, bytes.into()));
                 if state.last.is_none() {
@@ -272,7 +353,11 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for LogStore<Rt> {
             state.purged = state.purged.max(Some(log_id));
             state.last = state.last.filter(|last| last.index >= end);
         }
-        self.write(vec![DiskOp::Mark(PURGED, encode_log_id(&log_id)), DiskOp::Purge(end)]).await
+        self.write(vec![
+            DiskOp::Mark(PURGED, encode_log_id(&log_id)),
+            DiskOp::Purge(end),
+        ])
+        .await
     }
 }
 

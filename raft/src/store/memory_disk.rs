@@ -1,4 +1,5 @@
-//! An in-memory [`Disk`] for testing the layers above it. Committed data is still there when the log is reopened.
+//! An in-memory [`Disk`] for testing the layers above it. Committed data is still there when the
+//! log is reopened.
 
 use crate::store::disk::{Disk, DiskOp};
 use bytes::Bytes;
@@ -34,7 +35,12 @@ impl Disk for MemoryDisk {
     }
 
     fn entries(&self, from: u64, to: u64) -> io::Result<Vec<(u64, Bytes)>> {
-        Ok(self.entries.lock().range(from..to).map(|(index, bytes)| (*index, bytes.clone())).collect())
+        Ok(self
+            .entries
+            .lock()
+            .range(from..to)
+            .map(|(index, bytes)| (*index, bytes.clone()))
+            .collect())
     }
 
     fn mark(&self, name: &str) -> io::Result<Option<Bytes>> {

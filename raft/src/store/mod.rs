@@ -20,9 +20,10 @@
 //!   Disk: entries, and marks (small named values)                     (disk.rs)
 //! ```
 //!
-//! The single writer puts votes and entries into one total order. A vote is durable before it is granted, and an entry before it is
-//! acknowledged. A failed write is never retried, because data that a failed `fsync` dropped is lost without a trace. The process exits
-//! instead, and the next process reads the data that actually reached the disk.
+//! The single writer puts votes and entries into one total order. A vote is durable before it is
+//! granted, and an entry before it is acknowledged. A failed write is never retried, because data
+//! that a failed `fsync` dropped is lost without a trace. The process exits instead, and the next
+//! process reads the data that actually reached the disk.
 
 pub mod data_dir;
 pub mod disk;

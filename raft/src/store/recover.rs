@@ -1,4 +1,5 @@
-//! Reads and validates the log at startup. Every entry is read once. Corruption is reported, and is never repaired or worked around.
+//! Reads and validates the log at startup. Every entry is read once. Corruption is reported, and is
+//! never repaired or worked around.
 
 use crate::codec::CodecError;
 use crate::codec::log::{decode_entry, decode_log_id, decode_vote};
@@ -19,19 +20,31 @@ pub(super) struct RecoveredLog {
     pub(super) first: u64,
 }
 
-/// Number of entries in one read. That is 10 MB for typical entries of 10 kB, and 200 MB for the largest normal entries of 200 kB.
+/// Number of entries in one read. That is 10 MB for typical entries of 10 kB, and 200 MB for the
+/// largest normal entries of 200 kB.
 const READ_BATCH_ENTRIES: u64 = 1_024;
 
 /// Reads and validates all marks and entries.
 pub(super) fn recover(disk: &dyn Disk) -> io::Result<RecoveredLog> {
     let newer_version = |e: CodecError| Corruption::Newer(e.to_string());
-    let log_id = |name| disk.mark(name)?.map(|b| decode_log_id(&b).map_err(newer_version)).transpose().map_err(io::Error::from);
+    let log_id = |name| {
+        disk.mark(name)?
+            .map(|b| decode_log_id(&b).map_err(newer_version))
+            .transpose()
+            .map_err(io::Error::from)
+    };
     let (committed, purged) = (log_id(COMMITTED)?, log_id(PURGED)?);
     let mut recovered = RecoveredLog {
-        vote: disk.mark(VOTE)?.map(|b| decode_vote(&b)).transpose().map_err(newer_version)?,
+        vote: disk
+            .mark(VOTE)?
+            .map(|b| decode_vote(&b))
+            .transpose()
+            .map_err(newer_version)?,
         committed,
         purged,
-        snapshot: disk.mark(SNAPSHOT)?.map(|b| String::from_utf8_lossy(&b).into_owned()),
+        snapshot: disk
+            .mark(SNAPSHOT)?
+            .map(|b| String::from_utf8_lossy(&b).into_owned()),
         last: None,
         first: purged.map_or(0, |id| id.index.saturating_add(1)),
     };
@@ -58,11 +71,15 @@ pub(super) fn recover(disk: &dyn Disk) -> io::Result<RecoveredLog> {
 
 /// Decodes the entry that is stored under `index`, and checks that its log id has that index.
 pub(super) fn decode(index: u64, bytes: Bytes) -> Result<Entry, Corruption> {
-    let entry = decode_entry(bytes).map_err(|e| Corruption::Newer(format!("entry {index}: {e}")))?;
+    let entry =
+        decode_entry(bytes).map_err(|e| Corruption::Newer(format!("entry {index}: {e}")))?;
     if entry.log_id.index == index {
         Ok(entry)
     } else {
-        Err(Corruption::Inconsistent(format!("the entry stored at index {index} has index {}", entry.log_id.index)))
+        Err(Corruption::Inconsistent(format!(
+            "the entry stored at index {index} has index {}",
+            entry.log_id.index
+        )))
     }
 }
 

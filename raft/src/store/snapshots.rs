@@ -1,5 +1,6 @@
-//! Stores snapshots as files. The current snapshot is the one that a mark in the log names. A snapshot is written and synced before the
-//! mark is set, and older files are removed after that. A crash at any moment therefore leaves one complete snapshot.
+//! Stores snapshots as files. The current snapshot is the one that a mark in the log names. A
+//! snapshot is written and synced before the mark is set, and older files are removed after that. A
+//! crash at any moment therefore leaves one complete snapshot.
 //!
 //! ```text
 //!   file    "labsnap1" | crc32, 4 bytes | length of the metadata, 4 bytes | SnapshotMeta | Snapshot
@@ -40,7 +41,8 @@ pub trait SnapshotDisk: Send + Sync + 'static {
     /// Returns I/O errors.
     fn load(&self, name: &str) -> io::Result<Bytes>;
 
-    /// Drops a file from the operating system's cache, so that the next read shows what is on the disk.
+    /// Drops a file from the operating system's cache, so that the next read shows what is on the
+    /// disk.
     fn evict(&self, _name: &str) {}
 
     /// Removes all files except the named one.
@@ -58,8 +60,8 @@ pub trait SnapshotDisk: Send + Sync + 'static {
 pub struct Snapshots {
     disk: Arc<dyn SnapshotDisk>,
     writer: Arc<dyn Writer>,
-    /// The name and metadata of the current snapshot. The lock is held while a new snapshot is saved, so that an older one never replaces a
-    /// newer one.
+    /// The name and metadata of the current snapshot. The lock is held while a new snapshot is
+    /// saved, so that an older one never replaces a newer one.
     current: Arc<Mutex<Option<(String, SnapshotMeta)>>>,
     damage: Arc<parking_lot::Mutex<Option<Damage>>>,
 }
@@ -84,7 +86,15 @@ impl Snapshots {
         name: Option<String>,
     ) -> io::Result<(Self, Option<(SnapshotMeta, Bytes)>)> {
         let Some(name) = name else {
-            return Ok((Self { disk, writer, current: Arc::default(), damage: Arc::default() }, None));
+            return Ok((
+                Self {
+                    disk,
+                    writer,
+                    current: Arc::default(),
+                    damage: Arc::default(),
+                },
+                None,
+            ));
         };
         let file = match disk.load(&name) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -95,18 +105,32 @@ impl Snapshots {
         let (meta, bytes) = parse(&name, &file)?;
         disk.keep_only(&name)?;
         let current = Arc::new(Mutex::new(Some((name, meta.clone()))));
-        Ok((Self { disk, writer, current, damage: Arc::default() }, Some((meta, bytes))))
+        Ok((
+            Self {
+                disk,
+                writer,
+                current,
+                damage: Arc::default(),
+            },
+            Some((meta, bytes)),
+        ))
     }
 
-    /// Saves a snapshot and makes it current, unless the current one is newer, or is equally new and intact. Returns the encoded bytes in
-    /// either case. `encode` may be slow, and is offloaded.
+    /// Saves a snapshot and makes it current, unless the current one is newer, or is equally new
+    /// and intact. Returns the encoded bytes in either case. `encode` may be slow, and is
+    /// offloaded.
     ///
     /// # Errors
     /// Returns I/O errors.
-    pub async fn save(&self, meta: SnapshotMeta, encode: impl FnOnce() -> Bytes + Send + 'static) -> io::Result<Bytes> {
+    pub async fn save(
+        &self,
+        meta: SnapshotMeta,
+        encode: impl FnOnce() -> Bytes + Send + 'static,
+    ) -> io::Result<Bytes> {
         let mut current = self.current.lock().await;
         let is_stale = current.as_ref().is_some_and(|(_, current_meta)| {
-            current_meta.last_log_id > meta.last_log_id || (current_meta.last_log_id == meta.last_log_id && !self.needs_repair())
+            current_meta.last_log_id > meta.last_log_id
+                || (current_meta.last_log_id == meta.last_log_id && !self.needs_repair())
         });
         let name = name_of(&meta);
         let disk = self.disk.clone();
@@ -122,7 +146,11 @@ impl Snapshots {
             })
             .await?;
         if !is_stale {
-            write(&*self.writer, vec![DiskOp::Mark(SNAPSHOT, name.clone().into_bytes())]).await?;
+            write(
+                &*self.writer,
+                vec![DiskOp::Mark(SNAPSHOT, name.clone().into_bytes())],
+            )
+            .await?;
             *current = Some((name.clone(), meta));
             self.mark_repaired();
             let disk = self.disk.clone();
@@ -132,19 +160,26 @@ impl Snapshots {
         Ok(bytes)
     }
 
-    /// Reads the current snapshot. A damaged snapshot is returned without bytes, and must not be sent. An error would stop the Raft core,
-    /// and waiting for the repair would block the task that applies entries.
+    /// Reads the current snapshot. A damaged snapshot is returned without bytes, and must not be
+    /// sent. An error would stop the Raft core, and waiting for the repair would block the task
+    /// that applies entries.
     pub(crate) async fn current(&self) -> io::Result<Option<(SnapshotMeta, Bytes)>> {
         if let Some(meta) = self.damage().and_then(|damage| damage.unrepaired) {
             return Ok(Some((meta, Bytes::new())));
         }
         let current = self.current.lock().await;
-        let Some((name, meta)) = current.clone() else { return Ok(None) };
+        let Some((name, meta)) = current.clone() else {
+            return Ok(None);
+        };
         let disk = self.disk.clone();
         match self.run_offloaded(move || Ok(read(&*disk, &name))).await? {
             Err(error) if !is_shortage(&error) => {
                 tracing::error!(%error, "the snapshot file is damaged; writing a new one from memory. Check this node's disk");
-                *self.damage.lock() = Some(Damage { cause: error.to_string(), found: Instant::now(), unrepaired: Some(meta.clone()) });
+                *self.damage.lock() = Some(Damage {
+                    cause: error.to_string(),
+                    found: Instant::now(),
+                    unrepaired: Some(meta.clone()),
+                });
                 Ok(Some((meta, Bytes::new())))
             }
             result => result.map(Some),
@@ -153,14 +188,17 @@ impl Snapshots {
 
     /// Reads the current snapshot from the disk, and records any damage.
     pub(crate) async fn verify(&self) {
-        let Some((name, _)) = self.current.lock().await.clone() else { return };
+        let Some((name, _)) = self.current.lock().await.clone() else {
+            return;
+        };
         let disk = self.disk.clone();
         let verified = self.run_offloaded(move || {
             disk.evict(&name);
             read(&*disk, &name).map(drop)
         });
         if verified.await.is_err() {
-            // The slow read does not hold the lock, so a newer snapshot may have replaced the file. This read decides.
+            // The slow read does not hold the lock, so a newer snapshot may have replaced the file.
+            // This read decides.
             let _ = self.current().await;
         }
     }
@@ -170,7 +208,10 @@ impl Snapshots {
     }
 
     pub(crate) fn needs_repair(&self) -> bool {
-        self.damage.lock().as_ref().is_some_and(|damage| damage.unrepaired.is_some())
+        self.damage
+            .lock()
+            .as_ref()
+            .is_some_and(|damage| damage.unrepaired.is_some())
     }
 
     fn mark_repaired(&self) {
@@ -179,21 +220,39 @@ impl Snapshots {
         }
     }
 
-    async fn run_offloaded<T: Send + 'static>(&self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    async fn run_offloaded<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let (sender, receiver) = futures::channel::oneshot::channel();
-        self.disk.offload(Box::new(move || drop(sender.send(work())))).await;
-        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the snapshot task was cancelled")))
+        self.disk
+            .offload(Box::new(move || drop(sender.send(work()))))
+            .await;
+        receiver
+            .await
+            .unwrap_or_else(|_| Err(io::Error::other("the snapshot task was cancelled")))
     }
 }
 
 fn save(disk: &dyn SnapshotDisk, name: &str, meta: &SnapshotMeta, bytes: &Bytes) -> io::Result<()> {
     let meta = encode_meta(meta);
-    let length = u32::try_from(meta.len()).map_err(|_| io::Error::other("the snapshot metadata is larger than 4 GiB"))?.to_le_bytes();
+    let length = u32::try_from(meta.len())
+        .map_err(|_| io::Error::other("the snapshot metadata is larger than 4 GiB"))?
+        .to_le_bytes();
     let mut hasher = crc32fast::Hasher::new();
     for piece in [&length[..], &meta, bytes] {
         hasher.update(piece);
     }
-    disk.save(name, &[MAGIC, &hasher.finalize().to_le_bytes(), &length, &meta, bytes])
+    disk.save(
+        name,
+        &[
+            MAGIC,
+            &hasher.finalize().to_le_bytes(),
+            &length,
+            &meta,
+            bytes,
+        ],
+    )
 }
 
 fn read(disk: &dyn SnapshotDisk, name: &str) -> io::Result<(SnapshotMeta, Bytes)> {
@@ -201,20 +260,28 @@ fn read(disk: &dyn SnapshotDisk, name: &str) -> io::Result<(SnapshotMeta, Bytes)
 }
 
 fn parse(name: &str, file: &Bytes) -> Result<(SnapshotMeta, Bytes), Corruption> {
-    let header = file.first_chunk::<HEADER_BYTES>().ok_or_else(|| Corruption::Truncated(name.to_owned()))?;
-    let u32_at = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
+    let header = file
+        .first_chunk::<HEADER_BYTES>()
+        .ok_or_else(|| Corruption::Truncated(name.to_owned()))?;
+    let u32_at = |at: usize| {
+        u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]])
+    };
     if header[..8] != MAGIC[..] || u32_at(8) != crc32fast::hash(&file[12..]) {
         return Err(Corruption::Checksum(name.to_owned()));
     }
     let length = usize::try_from(u32_at(12)).unwrap_or(usize::MAX);
     let end = HEADER_BYTES.saturating_add(length);
-    let meta = file.get(HEADER_BYTES..end).ok_or_else(|| Corruption::Truncated(name.to_owned()))?;
+    let meta = file
+        .get(HEADER_BYTES..end)
+        .ok_or_else(|| Corruption::Truncated(name.to_owned()))?;
     let meta = decode_meta(meta).map_err(|e| Corruption::Newer(format!("{name}: {e}")))?;
     Ok((meta, file.slice(end..)))
 }
 
 fn name_of(meta: &SnapshotMeta) -> String {
-    let (index, term, node) = meta.last_log_id.map_or((0, 0, 0), |id| (id.index, id.leader_id.term, id.leader_id.node_id.0));
+    let (index, term, node) = meta.last_log_id.map_or((0, 0, 0), |id| {
+        (id.index, id.leader_id.term, id.leader_id.node_id.0)
+    });
     format!("{index:020}-{term}-{node}.snap")
 }
 
@@ -230,31 +297,45 @@ pub struct SnapshotDir {
 }
 
 impl SnapshotDir {
-    /// Opens or creates the directory. `on_error` is called when a snapshot cannot be written, because openraft then stops without
-    /// preserving the cause.
+    /// Opens or creates the directory. `on_error` is called when a snapshot cannot be written,
+    /// because openraft then stops without preserving the cause.
     ///
     /// # Errors
     /// Returns I/O errors.
-    pub fn open(path: &Path, on_error: impl Fn(&io::Error) + Send + Sync + 'static) -> io::Result<Self> {
+    pub fn open(
+        path: &Path,
+        on_error: impl Fn(&io::Error) + Send + Sync + 'static,
+    ) -> io::Result<Self> {
         files::create_dir(path)?;
-        Ok(Self { path: path.to_owned(), on_error: Box::new(on_error), is_open: parking_lot::Mutex::new(true) })
+        Ok(Self {
+            path: path.to_owned(),
+            on_error: Box::new(on_error),
+            is_open: parking_lot::Mutex::new(true),
+        })
     }
 
-    /// Waits for a write in progress, and rejects all later changes. A snapshot that is still being encoded outlives consensus. It must not
-    /// be written to a directory that another process may have opened by then.
+    /// Waits for a write in progress, and rejects all later changes. A snapshot that is still being
+    /// encoded outlives consensus. It must not be written to a directory that another process may
+    /// have opened by then.
     pub fn close(&self) {
         *self.is_open.lock() = false;
     }
 
     fn change(&self, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let is_open = self.is_open.lock();
-        if *is_open { work() } else { Err(io::Error::other("the snapshot directory is closed")) }
+        if *is_open {
+            work()
+        } else {
+            Err(io::Error::other("the snapshot directory is closed"))
+        }
     }
 }
 
 impl SnapshotDisk for SnapshotDir {
     fn save(&self, name: &str, pieces: &[&[u8]]) -> io::Result<()> {
-        self.change(|| files::write(&self.path.join(name), pieces).inspect_err(|error| (self.on_error)(error)))
+        self.change(|| {
+            files::write(&self.path.join(name), pieces).inspect_err(|error| (self.on_error)(error))
+        })
     }
 
     fn load(&self, name: &str) -> io::Result<Bytes> {

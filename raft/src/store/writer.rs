@@ -1,5 +1,5 @@
-//! The single writer of the log. All changes pass through it in one order. Changes that arrive while the disk is busy are committed
-//! together as one round (group commit).
+//! The single writer of the log. All changes pass through it in one order. Changes that arrive
+//! while the disk is busy are committed together as one round (group commit).
 //!
 //! ```text
 //!   queued:    [append 7] [append 8] [vote] [append 9]
@@ -9,7 +9,8 @@
 //!   callbacks:  append 7, append 8, vote
 //! ```
 //!
-//! After the first error, nothing more is written, and every submission fails with that error. The writer does not interpret the data.
+//! After the first error, nothing more is written, and every submission fails with that error. The
+//! writer does not interpret the data.
 
 use crate::store::disk::{Disk, DiskOp};
 use parking_lot::Mutex;
@@ -27,18 +28,20 @@ pub struct Submission {
     pub done: CompletionCallback,
 }
 
-/// Writes submissions in order. The production writer has a thread, and the simulated one runs on a virtual clock.
+/// Writes submissions in order. The production writer has a thread, and the simulated one runs on a
+/// virtual clock.
 pub trait Writer: Send + Sync + 'static {
     /// Queues a submission.
     fn submit(&self, submission: Submission);
 }
 
-/// A round takes no more submissions once it has this many bytes, so that a burst of large entries does not become one huge batch. 4 MiB
-/// take about 10 ms on a slow disk with 400 MB/s.
+/// A round takes no more submissions once it has this many bytes, so that a burst of large entries
+/// does not become one huge batch. 4 MiB take about 10 ms on a slow disk with 400 MB/s.
 const ROUND_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Maximum number of queued submissions. openraft has at most one vote, one truncation and one purge in progress. A follower adds 64
-/// pipelined requests, and a leader adds the proposer's in-flight entries and one membership change. The total is below 100, so a queue ten
-/// times as long never blocks the Raft core.
+/// Maximum number of queued submissions. openraft has at most one vote, one truncation and one
+/// purge in progress. A follower adds 64 pipelined requests, and a leader adds the proposer's
+/// in-flight entries and one membership change. The total is below 100, so a queue ten times as
+/// long never blocks the Raft core.
 const QUEUE_LEN_MAX: usize = 1_024;
 
 /// One group commit: the operations of several submissions, and their callbacks.
@@ -49,7 +52,8 @@ pub struct CommitRound {
     pub callbacks: Vec<CompletionCallback>,
 }
 
-/// Builds a round from `next`, which returns the queued submissions one by one. The production writer and the simulated one both use this.
+/// Builds a round from `next`, which returns the queued submissions one by one. The production
+/// writer and the simulated one both use this.
 pub fn build_round(mut next: impl FnMut() -> Option<Submission>) -> CommitRound {
     let mut round = CommitRound::default();
     let mut bytes = 0;
@@ -73,10 +77,18 @@ impl WriterThread {
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
-    pub fn start(disk: Arc<dyn Disk>, on_error: impl FnOnce(&io::Error) + Send + 'static) -> io::Result<Self> {
+    pub fn start(
+        disk: Arc<dyn Disk>,
+        on_error: impl FnOnce(&io::Error) + Send + 'static,
+    ) -> io::Result<Self> {
         let (sender, receiver) = sync_channel(QUEUE_LEN_MAX);
-        let thread = std::thread::Builder::new().name("raft-log".into()).spawn(move || run(&*disk, &receiver, on_error))?;
-        Ok(Self { queue: Mutex::new(Some(sender)), thread: Mutex::new(Some(thread)) })
+        let thread = std::thread::Builder::new()
+            .name("raft-log".into())
+            .spawn(move || run(&*disk, &receiver, on_error))?;
+        Ok(Self {
+            queue: Mutex::new(Some(sender)),
+            thread: Mutex::new(Some(thread)),
+        })
     }
 
     /// Writes the queued submissions and stops the thread. Later submissions fail.
@@ -115,7 +127,9 @@ fn run(disk: &dyn Disk, receiver: &Receiver<Submission>, on_error: impl FnOnce(&
     while let Ok(first) = receiver.recv() {
         let mut first = Some(first);
         let round = build_round(|| first.take().or_else(|| receiver.try_recv().ok()));
-        let result = first_error.as_ref().map_or_else(|| disk.commit(round.ops), |e| Err(clone_error(e)));
+        let result = first_error
+            .as_ref()
+            .map_or_else(|| disk.commit(round.ops), |e| Err(clone_error(e)));
         if let Err(error) = &result {
             if let Some(on_error) = on_error.take() {
                 on_error(error);

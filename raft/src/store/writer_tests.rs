@@ -32,9 +32,20 @@ struct Fixture {
 
 fn setup() -> Fixture {
     let ((commit, commits), (results, wait), (fail, failures)) = (channel(), channel(), channel());
-    let disk = Arc::new(BlockingDisk { commits: commit, results: Mutex::new(wait) });
-    let writer = WriterThread::start(disk, move |e| fail.send(e.kind()).expect("the test is receiving")).expect("a thread");
-    Fixture { writer, commits, results, failures }
+    let disk = Arc::new(BlockingDisk {
+        commits: commit,
+        results: Mutex::new(wait),
+    });
+    let writer = WriterThread::start(disk, move |e| {
+        fail.send(e.kind()).expect("the test is receiving")
+    })
+    .expect("a thread");
+    Fixture {
+        writer,
+        commits,
+        results,
+        failures,
+    }
 }
 
 fn append_op(index: u64) -> DiskOp {
@@ -44,8 +55,15 @@ fn append_op(index: u64) -> DiskOp {
 impl Fixture {
     fn submit(&self, index: u64) -> Receiver<Result<(), io::ErrorKind>> {
         let (sender, receiver) = channel();
-        let done = Box::new(move |result: io::Result<()>| sender.send(result.map_err(|e| e.kind())).expect("the test is receiving"));
-        self.writer.submit(Submission { ops: vec![append_op(index)], done });
+        let done = Box::new(move |result: io::Result<()>| {
+            sender
+                .send(result.map_err(|e| e.kind()))
+                .expect("the test is receiving")
+        });
+        self.writer.submit(Submission {
+            ops: vec![append_op(index)],
+            done,
+        });
         receiver
     }
 }
@@ -56,7 +74,10 @@ fn submissions_queued_during_a_commit_form_one_ordered_round() {
     let first = fixture.submit(1);
     assert_eq!(fixture.commits.recv(), Ok(vec![append_op(1)]));
     let (third, fourth) = (fixture.submit(3), fixture.submit(4));
-    assert!(first.try_recv().is_err(), "the callback must not run before the write is durable");
+    assert!(
+        first.try_recv().is_err(),
+        "the callback must not run before the write is durable"
+    );
     fixture.results.send(Ok(())).expect("the disk is receiving");
     assert_eq!(first.recv(), Ok(Ok(())));
     assert_eq!(fixture.commits.recv(), Ok(vec![append_op(3), append_op(4)]));
@@ -71,10 +92,20 @@ fn nothing_is_written_after_the_first_error() {
     let first = fixture.submit(1);
     fixture.commits.recv().expect("a commit");
     let second = fixture.submit(2);
-    fixture.results.send(Err(io::ErrorKind::StorageFull.into())).expect("the disk is receiving");
+    fixture
+        .results
+        .send(Err(io::ErrorKind::StorageFull.into()))
+        .expect("the disk is receiving");
     assert_eq!(first.recv(), Ok(Err(io::ErrorKind::StorageFull)));
-    assert_eq!(second.recv(), Ok(Err(io::ErrorKind::StorageFull)), "fails without another write attempt");
-    assert_eq!(fixture.submit(3).recv(), Ok(Err(io::ErrorKind::StorageFull)));
+    assert_eq!(
+        second.recv(),
+        Ok(Err(io::ErrorKind::StorageFull)),
+        "fails without another write attempt"
+    );
+    assert_eq!(
+        fixture.submit(3).recv(),
+        Ok(Err(io::ErrorKind::StorageFull))
+    );
     assert!(fixture.commits.try_recv().is_err());
     assert_eq!(fixture.failures.recv(), Ok(io::ErrorKind::StorageFull));
     assert!(fixture.failures.try_recv().is_err(), "reported once");
@@ -82,7 +113,13 @@ fn nothing_is_written_after_the_first_error() {
 
 #[test]
 fn round_is_limited_in_size() {
-    let large = |index| Submission { ops: vec![DiskOp::Append(index, vec![0; ROUND_BYTES_MAX / 2 + 1].into())], done: Box::new(drop) };
+    let large = |index| Submission {
+        ops: vec![DiskOp::Append(
+            index,
+            vec![0; ROUND_BYTES_MAX / 2 + 1].into(),
+        )],
+        done: Box::new(drop),
+    };
     let mut waiting = vec![large(3), large(2), large(1)];
     assert_eq!(build_round(|| waiting.pop()).callbacks.len(), 2);
     assert_eq!(waiting.len(), 1);

@@ -1,6 +1,10 @@
-//! The audit archive across snapshots: a crash loses no entry, and a node that has received a snapshot fetches the older entries.
+//! The audit archive across snapshots: a crash loses no entry, and a node that has received a
+//! snapshot fetches the older entries.
 
-use crate::harness::{Node, apply_site, propose, single_node_site, test_deadline, wait_for_snapshots, wait_until_applied};
+use crate::harness::{
+    Node, apply_site, propose, single_node_site, test_deadline, wait_for_snapshots,
+    wait_until_applied,
+};
 use futures::future::join_all;
 use labkeeper_audit::Block;
 use labkeeper_raft::store::data_dir::DataDir;
@@ -14,15 +18,30 @@ fn frequent_snapshots(options: &mut Options) {
 
 /// Returns the node's first 11,000 audit entries, as far as it has them.
 fn oldest_entries(node: &Node) -> Block {
-    let view = node.cluster.audit_archive().view(node.cluster.read(Block::of_state));
-    let entries = view.parts.iter().flat_map(|part| part.load().expect("a readable file").entries.clone());
-    Block { entries: entries.take_while(|entry| entry.number <= 11_000).collect(), ..Block::default() }
+    let view = node
+        .cluster
+        .audit_archive()
+        .view(node.cluster.read(Block::of_state));
+    let entries = view
+        .parts
+        .iter()
+        .flat_map(|part| part.load().expect("a readable file").entries.clone());
+    Block {
+        entries: entries.take_while(|entry| entry.number <= 11_000).collect(),
+        ..Block::default()
+    }
 }
 
 /// No task writes the archive here, so only the snapshots can have done it.
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_before_a_snapshot_survive_a_crash_and_reach_a_new_node() {
-    let node = Node::start_with("a", tempfile::tempdir().expect("a directory"), None, frequent_snapshots).await;
+    let node = Node::start_with(
+        "a",
+        tempfile::tempdir().expect("a directory"),
+        None,
+        frequent_snapshots,
+    )
+    .await;
     node.cluster.initialize(node.info()).await.expect("a site");
     apply_site(&node.cluster).await;
     for first in (1..11_000_u64).step_by(250) {
@@ -34,7 +53,10 @@ async fn entries_before_a_snapshot_survive_a_crash_and_reach_a_new_node() {
     wait_for_snapshots(&node).await;
     let (dir, address) = node.kill();
 
-    let nodes = [Node::start_with("a", dir, Some(address), frequent_snapshots).await, Node::start("b").await];
+    let nodes = [
+        Node::start_with("a", dir, Some(address), frequent_snapshots).await,
+        Node::start("b").await,
+    ];
     let index = propose(&nodes[0].cluster, 11_201).await.log_index;
     let expected = oldest_entries(&nodes[0]);
     assert_eq!(expected.entries.len(), 11_000);
@@ -44,8 +66,16 @@ async fn entries_before_a_snapshot_survive_a_crash_and_reach_a_new_node() {
     wait_until_applied(&nodes, index).await;
     let first = oldest_entries(&nodes[1]).first();
     assert!(first > 1_000, "the new node starts from a snapshot");
-    nodes[1].cluster.audit_archive().flush().expect("its own entries are written");
-    nodes[1].cluster.pull_audit(&nodes[0].address, 1..=first - 1, u64::MAX).await.expect("the older entries");
+    nodes[1]
+        .cluster
+        .audit_archive()
+        .flush()
+        .expect("its own entries are written");
+    nodes[1]
+        .cluster
+        .pull_audit(&nodes[0].address, 1..=first - 1, u64::MAX)
+        .await
+        .expect("the older entries");
     assert!(oldest_entries(&nodes[1]) == expected);
 }
 
@@ -66,7 +96,11 @@ async fn recovery_archives_the_entries_that_only_the_log_has() {
         sleep(Duration::from_millis(20)).await;
     };
     let store = archive.store().expect("a directory");
-    assert_eq!(store.index().bytes(), 0, "the user has not confirmed the recovery yet");
+    assert_eq!(
+        store.index().bytes(),
+        0,
+        "the user has not confirmed the recovery yet"
+    );
     archive.flush().expect("free disk space");
     assert!(store.index().missing(1, 1_000).is_empty());
 }

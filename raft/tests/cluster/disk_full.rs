@@ -1,4 +1,5 @@
-//! A full disk stops the node with a specific error code. Acknowledged commands are still there once the disk has free space again.
+//! A full disk stops the node with a specific error code. Acknowledged commands are still there
+//! once the disk has free space again.
 
 use crate::harness::{Node, TEST_TIMEOUT, apply_site, setpoint_command, setpoint_value};
 use labkeeper_model::{ErrorCode, Value};
@@ -14,13 +15,21 @@ struct SmallDisk<'a>(&'a Path);
 impl<'a> SmallDisk<'a> {
     fn mount(at: &'a Path, size: &str) -> Option<Self> {
         let options = format!("size={size}");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(at).output().ok()?;
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", &options, "tmpfs"])
+            .arg(at)
+            .output()
+            .ok()?;
         mounted.status.success().then_some(Self(at))
     }
 
     fn grow(&self, size: &str) {
         let options = format!("remount,size={size}");
-        let grown = Command::new("mount").args(["-o", &options]).arg(self.0).status().expect("mount");
+        let grown = Command::new("mount")
+            .args(["-o", &options])
+            .arg(self.0)
+            .status()
+            .expect("mount");
         assert!(grown.success());
     }
 }
@@ -46,7 +55,10 @@ async fn full_disk_stops_the_node_and_loses_nothing() {
     let mut acknowledged = 0;
     let deadline = Instant::now() + TEST_TIMEOUT;
     let fault = loop {
-        let proposal = node.cluster.propose(large_setpoint(acknowledged + 1), Instant::now() + Duration::from_secs(5));
+        let proposal = node.cluster.propose(
+            large_setpoint(acknowledged + 1),
+            Instant::now() + Duration::from_secs(5),
+        );
         tokio::select! {
             fault = node.cluster.fatal() => break fault,
             outcome = proposal => match outcome {
@@ -61,11 +73,21 @@ async fn full_disk_stops_the_node_and_loses_nothing() {
     disk.grow("64m");
     let (dir, address) = node.kill();
     let node = Node::start_with("a", dir, Some(address), |_| {}).await;
-    tokio::time::timeout(TEST_TIMEOUT, node.cluster.wait_until_recovered()).await.expect("recovery");
-    let Some(Value::F64(recovered)) = setpoint_value(&node.cluster) else { panic!("no setpoint") };
+    tokio::time::timeout(TEST_TIMEOUT, node.cluster.wait_until_recovered())
+        .await
+        .expect("recovery");
+    let Some(Value::F64(recovered)) = setpoint_value(&node.cluster) else {
+        panic!("no setpoint")
+    };
     // One more command may have been written without being acknowledged.
-    assert!(recovered >= f64::from(acknowledged), "{acknowledged} were acknowledged, the last is {recovered}");
-    assert_eq!(node.cluster.read(|m| m.recent_commands().count()) as u64, recovered as u64);
+    assert!(
+        recovered >= f64::from(acknowledged),
+        "{acknowledged} were acknowledged, the last is {recovered}"
+    );
+    assert_eq!(
+        node.cluster.read(|m| m.recent_commands().count()) as u64,
+        recovered as u64
+    );
     node.kill();
 }
 

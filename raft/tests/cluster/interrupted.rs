@@ -1,6 +1,9 @@
 //! Initialization and joining resume after a crash at any point.
 
-use crate::harness::{Node, propose, setpoint_command, single_node_site, test_deadline, three_node_site, wait_for_leader};
+use crate::harness::{
+    Node, propose, setpoint_command, single_node_site, test_deadline, three_node_site,
+    wait_for_leader,
+};
 use labkeeper_machine::FeatureLevel;
 use labkeeper_model::NodeId;
 use labkeeper_raft::{ClusterError, JoinStage};
@@ -32,7 +35,10 @@ async fn initialization_resumes_after_a_crash_at_any_point() {
         node = Node::start_with("a", dir, Some(address), |_| {}).await;
         crash_after = crash_after * 3 / 2;
     }
-    assert_eq!(node.cluster.read(|m| m.site_id()), first_identity.map(|identity| identity.site_id));
+    assert_eq!(
+        node.cluster.read(|m| m.site_id()),
+        first_identity.map(|identity| identity.site_id)
+    );
     crate::harness::apply_site(&node.cluster).await;
     propose(&node.cluster, 1).await;
 }
@@ -42,7 +48,11 @@ async fn join_resumes_after_a_crash_between_any_two_steps() {
     let first = single_node_site("a").await;
     let node = Node::start("b").await;
     // The node is admitted, and crashes before it has stored its identity.
-    let (admitted, _) = first.cluster.admit(node.info(), FeatureLevel::NEWEST, None).await.expect("a node id");
+    let (admitted, _) = first
+        .cluster
+        .admit(node.info(), FeatureLevel::NEWEST, None)
+        .await
+        .expect("a node id");
     let (dir, address) = node.kill();
     let node = Node::start_with("b", dir, Some(address), |_| {}).await;
     assert_eq!(node.cluster.identity(), None);
@@ -55,13 +65,24 @@ async fn join_resumes_after_a_crash_between_any_two_steps() {
     assert_eq!(node.cluster.identity(), Some(admitted));
     let (dir, address) = node.kill();
     let node = Node::start_with("b", dir, Some(address), |_| {}).await;
-    let joined = node.cluster.join(&first.address, node.info(), |_| {}).await.expect("a join");
+    let joined = node
+        .cluster
+        .join(&first.address, node.info(), |_| {})
+        .await
+        .expect("a join");
     assert_eq!(joined, admitted);
-    assert_eq!(first.cluster.read(|m| m.nodes().len()), 2, "the node must not be admitted twice");
+    assert_eq!(
+        first.cluster.read(|m| m.nodes().len()),
+        2,
+        "the node must not be admitted twice"
+    );
     let nodes = [first, node];
     let leader_index = wait_for_leader(&nodes).await;
     let status = nodes[leader_index].cluster.status();
-    assert_eq!((status.voters, status.learners), (vec![NodeId(1)], vec![admitted.node_id]));
+    assert_eq!(
+        (status.voters, status.learners),
+        (vec![NodeId(1)], vec![admitted.node_id])
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,10 +93,19 @@ async fn voter_with_new_address_is_found_even_if_the_quorum_needs_it() {
     let (id, name) = (second.id(), second.name);
     drop(third.kill());
     let (dir, old) = second.kill();
-    // This proposal puts the first node's log ahead, so the second node cannot win an election. The second node also restarts at a new
-    // address.
-    let stuck = first.cluster.propose(setpoint_command(1), Instant::now() + Duration::from_millis(200)).await;
-    assert!(stuck.is_err(), "one node of three committed an entry: {stuck:?}");
+    // This proposal puts the first node's log ahead, so the second node cannot win an election. The
+    // second node also restarts at a new address.
+    let stuck = first
+        .cluster
+        .propose(
+            setpoint_command(1),
+            Instant::now() + Duration::from_millis(200),
+        )
+        .await;
+    assert!(
+        stuck.is_err(),
+        "one node of three committed an entry: {stuck:?}"
+    );
     let second = Node::start_with(name, dir, None, |_| {}).await;
     assert_ne!(second.address, old);
     let deadline = test_deadline();
@@ -84,6 +114,14 @@ async fn voter_with_new_address_is_found_even_if_the_quorum_needs_it() {
     }
     let nodes = [first, second];
     let leader_index = wait_for_leader(&nodes).await;
-    assert_eq!(nodes[leader_index].cluster.read(|m| m.nodes()[&id].grpc.clone()), nodes[1].address);
-    assert_eq!(nodes[leader_index].cluster.address_of(id), Some(nodes[1].address.clone()));
+    assert_eq!(
+        nodes[leader_index]
+            .cluster
+            .read(|m| m.nodes()[&id].grpc.clone()),
+        nodes[1].address
+    );
+    assert_eq!(
+        nodes[leader_index].cluster.address_of(id),
+        Some(nodes[1].address.clone())
+    );
 }

@@ -1,8 +1,9 @@
-//! The life cycle of a cluster: initialization, joining, failover, reads, leadership transfer and removal.
+//! The life cycle of a cluster: initialization, joining, failover, reads, leadership transfer and
+//! removal.
 
 use crate::harness::{
-    Node, TEST_TIMEOUT, apply_site, propose, setpoint_value, single_node_site, state_bytes, test_deadline, three_node_site, unix_time,
-    wait_for_leader, wait_until_applied,
+    Node, TEST_TIMEOUT, apply_site, propose, setpoint_value, single_node_site, state_bytes,
+    test_deadline, three_node_site, unix_time, wait_for_leader, wait_until_applied,
 };
 use labkeeper_machine::Reply;
 use labkeeper_model::{ErrorCode, NodeId, Revision, Value};
@@ -12,7 +13,10 @@ use labkeeper_raft::{ClusterError, JoinStage, ReadKind, Role};
 async fn single_node_recovers_its_state_after_a_crash() {
     let node = single_node_site("a").await;
     assert_eq!(node.id(), NodeId(1));
-    assert!(matches!(node.cluster.initialize(node.info()).await, Err(ClusterError::AlreadyInitialised)));
+    assert!(matches!(
+        node.cluster.initialize(node.info()).await,
+        Err(ClusterError::AlreadyInitialised)
+    ));
     apply_site(&node.cluster).await;
     for number in 1..=100 {
         propose(&node.cluster, number).await;
@@ -23,14 +27,27 @@ async fn single_node_recovers_its_state_after_a_crash() {
     let stopped_ns = i64::try_from(unix_time().as_nanos()).expect("before 2262");
 
     let node = Node::start_with("a", dir, Some(address), |_| {}).await;
-    tokio::time::timeout(TEST_TIMEOUT, node.cluster.wait_until_recovered()).await.expect("recovery");
+    tokio::time::timeout(TEST_TIMEOUT, node.cluster.wait_until_recovered())
+        .await
+        .expect("recovery");
     assert_eq!(node.cluster.identity(), site);
     assert_eq!(setpoint_value(&node.cluster), Some(Value::F64(100.0)));
     propose(&node.cluster, 101).await;
-    let stamped = node.cluster.read(|m| m.audit().rev().find(|entry| entry.command_id.is_some()).map(|entry| entry.time.0));
-    assert!(stamped > Some(stopped_ns), "the first command after a restart has a time from before the crash");
+    let stamped = node.cluster.read(|m| {
+        m.audit()
+            .rev()
+            .find(|entry| entry.command_id.is_some())
+            .map(|entry| entry.time.0)
+    });
+    assert!(
+        stamped > Some(stopped_ns),
+        "the first command after a restart has a time from before the crash"
+    );
     let replayed = labkeeper_raft::codec::snapshot::decode(&before).expect("a valid snapshot");
-    assert!(node.cluster.read(|m| m.dump().audit[..replayed.audit.len()] == replayed.audit[..]));
+    assert!(
+        node.cluster
+            .read(|m| m.dump().audit[..replayed.audit.len()] == replayed.audit[..])
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,8 +59,18 @@ async fn any_node_accepts_a_command() {
         let proposed = propose(&node.cluster, number).await;
         wait_until_applied(&nodes, proposed.log_index).await;
         for replica in &nodes {
-            assert_eq!(setpoint_value(&replica.cluster), Some(Value::F64(number as f64)), "on {}", replica.name);
-            assert_eq!(state_bytes(&replica.cluster), state_bytes(&nodes[0].cluster), "{} differs", replica.name);
+            assert_eq!(
+                setpoint_value(&replica.cluster),
+                Some(Value::F64(number as f64)),
+                "on {}",
+                replica.name
+            );
+            assert_eq!(
+                state_bytes(&replica.cluster),
+                state_bytes(&nodes[0].cluster),
+                "{} differs",
+                replica.name
+            );
         }
     }
 }
@@ -53,10 +80,27 @@ async fn join_reports_its_stages_and_is_idempotent() {
     let first = single_node_site("a").await;
     let second = Node::start("b").await;
     let mut stages = vec![];
-    let identity = second.cluster.join(&first.address, second.info(), |stage| stages.push(stage)).await.expect("a join");
-    assert_eq!(stages.first(), Some(&JoinStage::Admitted { node_id: identity.node_id }));
-    assert_eq!(stages.last(), Some(&JoinStage::Standby), "with two voters, the loss of either would lose the quorum");
-    let again = second.cluster.join(&first.address, second.info(), |_| {}).await.expect("a repeated join");
+    let identity = second
+        .cluster
+        .join(&first.address, second.info(), |stage| stages.push(stage))
+        .await
+        .expect("a join");
+    assert_eq!(
+        stages.first(),
+        Some(&JoinStage::Admitted {
+            node_id: identity.node_id
+        })
+    );
+    assert_eq!(
+        stages.last(),
+        Some(&JoinStage::Standby),
+        "with two voters, the loss of either would lose the quorum"
+    );
+    let again = second
+        .cluster
+        .join(&first.address, second.info(), |_| {})
+        .await
+        .expect("a repeated join");
     assert_eq!(again, identity);
     assert_eq!(first.cluster.read(|m| m.nodes().len()), 2);
     // The first node keeps working without the second.
@@ -82,13 +126,23 @@ async fn nothing_acknowledged_is_lost_when_the_leader_is_killed() {
             Ok(Reply::Command(record)) => record.revision,
             other => panic!("{other:?}"),
         };
-        assert_eq!(revision, Revision(number), "each acknowledged setpoint must create exactly one revision");
+        assert_eq!(
+            revision,
+            Revision(number),
+            "each acknowledged setpoint must create exactly one revision"
+        );
         let node = Node::start_with(name, dir, Some(address), |_| {}).await;
-        tokio::time::timeout(TEST_TIMEOUT, node.cluster.wait_until_recovered()).await.expect("recovery");
+        tokio::time::timeout(TEST_TIMEOUT, node.cluster.wait_until_recovered())
+            .await
+            .expect("recovery");
         nodes.push(node);
         wait_until_applied(&nodes, proposed.log_index).await;
     }
-    assert!(nodes.iter().all(|node| setpoint_value(&node.cluster) == Some(Value::F64(number as f64))));
+    assert!(
+        nodes
+            .iter()
+            .all(|node| setpoint_value(&node.cluster) == Some(Value::F64(number as f64)))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,8 +151,15 @@ async fn read_after_a_barrier_sees_earlier_commits_on_any_node() {
     for number in 1..=30 {
         propose(&nodes[number as usize % 3].cluster, number).await;
         let reader = &nodes[(number as usize + 1) % 3].cluster;
-        let kind = if number % 2 == 0 { ReadKind::Lease } else { ReadKind::ReadIndex };
-        reader.read_barrier(kind, test_deadline()).await.expect("a barrier");
+        let kind = if number % 2 == 0 {
+            ReadKind::Lease
+        } else {
+            ReadKind::ReadIndex
+        };
+        reader
+            .read_barrier(kind, test_deadline())
+            .await
+            .expect("a barrier");
         assert_eq!(setpoint_value(reader), Some(Value::F64(number as f64)));
     }
 }
@@ -108,12 +169,22 @@ async fn leadership_is_transferred_on_request() {
     let nodes = three_node_site().await;
     let from = wait_for_leader(&nodes).await;
     let to = (from + 1) % 3;
-    assert!(matches!(nodes[to].cluster.transfer(nodes[to].id()).await, Err(ClusterError::NotLeader { leader: Some(_) })));
+    assert!(matches!(
+        nodes[to].cluster.transfer(nodes[to].id()).await,
+        Err(ClusterError::NotLeader { leader: Some(_) })
+    ));
     let term = nodes[from].cluster.status().term;
-    let after = nodes[from].cluster.transfer(nodes[to].id()).await.expect("a transfer");
+    let after = nodes[from]
+        .cluster
+        .transfer(nodes[to].id())
+        .await
+        .expect("a transfer");
     assert!(after > term);
     assert_eq!(wait_for_leader(&nodes).await, to);
-    assert!(matches!(nodes[to].cluster.transfer(NodeId(999)).await, Err(ClusterError::UnknownNode(NodeId(999)))));
+    assert!(matches!(
+        nodes[to].cluster.transfer(NodeId(999)).await,
+        Err(ClusterError::UnknownNode(NodeId(999)))
+    ));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,7 +194,11 @@ async fn graceful_shutdown_transfers_leadership_first() {
     let term = stopped.cluster.status().term;
     stopped.cluster.shutdown().await;
     let next = wait_for_leader(&nodes).await;
-    assert_eq!(nodes[next].cluster.status().term, term + 1, "expected one requested election and no election timeout");
+    assert_eq!(
+        nodes[next].cluster.status().term,
+        term + 1,
+        "expected one requested election and no election timeout"
+    );
     propose(&nodes[1 - next].cluster, 1).await;
 }
 
@@ -134,22 +209,44 @@ async fn nodes_can_be_removed_except_the_last() {
     let leader_index = wait_for_leader(&nodes).await;
     let removed = nodes.remove((leader_index + 1) % 3);
     let leader_index = wait_for_leader(&nodes).await;
-    nodes[leader_index].cluster.remove(removed.id(), "ann").await.expect("a removal");
+    nodes[leader_index]
+        .cluster
+        .remove(removed.id(), "ann")
+        .await
+        .expect("a removal");
     let status = nodes[leader_index].cluster.status();
     assert_eq!(
         (status.voters, status.learners.len()),
         (vec![nodes[leader_index].id()], 1),
         "with two voters, the loss of either would lose the quorum"
     );
-    assert!(nodes[leader_index].cluster.read(|m| !m.nodes().contains_key(&removed.id())));
-    assert!(matches!(nodes[leader_index].cluster.remove(removed.id(), "ann").await, Err(ClusterError::UnknownNode(_))));
+    assert!(
+        nodes[leader_index]
+            .cluster
+            .read(|m| !m.nodes().contains_key(&removed.id()))
+    );
+    assert!(matches!(
+        nodes[leader_index]
+            .cluster
+            .remove(removed.id(), "ann")
+            .await,
+        Err(ClusterError::UnknownNode(_))
+    ));
     // Then remove the leader, which hands the removal over to the other node.
     let old_leader = nodes.remove(leader_index);
-    old_leader.cluster.remove(old_leader.id(), "ann").await.expect("a removal");
+    old_leader
+        .cluster
+        .remove(old_leader.id(), "ann")
+        .await
+        .expect("a removal");
     let last = &nodes[0];
     assert_eq!(wait_for_leader(&nodes).await, 0);
     assert_eq!(last.cluster.status().voters, [last.id()]);
-    let error = last.cluster.remove(last.id(), "ann").await.expect_err("the last voter cannot be removed");
+    let error = last
+        .cluster
+        .remove(last.id(), "ann")
+        .await
+        .expect_err("the last voter cannot be removed");
     assert_eq!(error.code(), ErrorCode::LastVoter);
     propose(&last.cluster, 1).await;
     assert_eq!(last.cluster.status().role, Role::Leader);

@@ -1,6 +1,9 @@
-//! Membership changes: which nodes vote, and how a change is completed after its initiator has died.
+//! Membership changes: which nodes vote, and how a change is completed after its initiator has
+//! died.
 
-use crate::harness::{Node, propose, single_node_site, test_deadline, three_node_site, wait_for_leader};
+use crate::harness::{
+    Node, propose, single_node_site, test_deadline, three_node_site, wait_for_leader,
+};
 use labkeeper_machine::NodeInfo;
 use labkeeper_model::{ErrorCode, NodeId};
 use std::sync::atomic::Ordering;
@@ -12,10 +15,15 @@ async fn wait_for_membership(nodes: &[Node], voters: &[NodeId], learners: &[Node
     let deadline = test_deadline();
     loop {
         let statuses: Vec<_> = nodes.iter().map(|node| node.cluster.status()).collect();
-        if statuses.iter().all(|status| status.voters == voters && status.learners == learners && !status.is_membership_changing) {
+        if statuses.iter().all(|status| {
+            status.voters == voters && status.learners == learners && !status.is_membership_changing
+        }) {
             return;
         }
-        assert!(Instant::now() < deadline, "{voters:?} should vote, {learners:?} should not: {statuses:?}");
+        assert!(
+            Instant::now() < deadline,
+            "{voters:?} should vote, {learners:?} should not: {statuses:?}"
+        );
         sleep(Duration::from_millis(10)).await;
     }
 }
@@ -25,13 +33,30 @@ async fn join_with_wrong_address_is_refused_without_side_effects() {
     let first = single_node_site("a").await;
     crate::harness::apply_site(&first.cluster).await;
     let second = Node::start("b").await;
-    let wrong_addresses = [(first.address.clone(), "responds instead"), ("127.0.0.1:1".to_owned(), "no response")];
+    let wrong_addresses = [
+        (first.address.clone(), "responds instead"),
+        ("127.0.0.1:1".to_owned(), "no response"),
+    ];
     for (number, (address, expected_text)) in (1..).zip(wrong_addresses) {
-        let info = NodeInfo { grpc: address.clone(), ..second.info() };
-        let error = second.cluster.join(&first.address, info, |_| {}).await.expect_err("the node is not at this address");
+        let info = NodeInfo {
+            grpc: address.clone(),
+            ..second.info()
+        };
+        let error = second
+            .cluster
+            .join(&first.address, info, |_| {})
+            .await
+            .expect_err("the node is not at this address");
         assert_eq!(error.code(), ErrorCode::NotAtItsAddress, "{error}");
-        assert!(error.to_string().contains(&address) && error.to_string().contains(expected_text), "{error}");
-        assert_eq!(first.cluster.read(|machine| machine.nodes().len()), 1, "the refused node was given a node id");
+        assert!(
+            error.to_string().contains(&address) && error.to_string().contains(expected_text),
+            "{error}"
+        );
+        assert_eq!(
+            first.cluster.read(|machine| machine.nodes().len()),
+            1,
+            "the refused node was given a node id"
+        );
         assert_eq!(second.cluster.identity(), None);
         propose(&first.cluster, number).await;
     }
@@ -45,7 +70,11 @@ async fn next_leader_completes_an_interrupted_membership_change() {
     let (name, killed_id) = (killed.name, killed.id());
     let remaining: Vec<NodeId> = nodes.iter().map(Node::id).collect();
     // Stop between the two entries of a membership change: the initiator does nothing more.
-    let pending_change = killed.cluster.begin_joint_config(&remaining).await.expect("a first step");
+    let pending_change = killed
+        .cluster
+        .begin_joint_config(&remaining)
+        .await
+        .expect("a first step");
     let (dir, address) = killed.kill();
     drop(pending_change);
     wait_for_membership(&nodes, &remaining, &[killed_id]).await;
@@ -64,7 +93,8 @@ async fn second_node_votes_after_a_transfer_or_once_a_third_joins() {
     let (one, two) = (first.id(), second.id());
     let mut nodes = vec![first, second];
     wait_for_membership(&nodes, &[one], &[two]).await;
-    // In a two-node site, a leadership transfer also moves the only vote, so that the new leader can run alone.
+    // In a two-node site, a leadership transfer also moves the only vote, so that the new leader
+    // can run alone.
     nodes[0].cluster.transfer(two).await.expect("a transfer");
     wait_for_membership(&nodes, &[two], &[one]).await;
     assert_eq!(wait_for_leader(&nodes).await, 1);
@@ -98,13 +128,26 @@ async fn node_removed_while_offline_learns_of_its_removal() {
     let (name, removed_id) = (offline.name, offline.id());
     let (dir, address) = offline.kill();
     let leader_index = wait_for_leader(&nodes).await;
-    nodes[leader_index].cluster.remove(removed_id, "ann").await.expect("a removal");
+    nodes[leader_index]
+        .cluster
+        .remove(removed_id, "ann")
+        .await
+        .expect("a removal");
     let restarted = Node::start_with(name, dir, Some(address), |_| {}).await;
-    assert!(!restarted.cluster.is_removed(), "the node cannot know of its removal yet");
-    restarted.cluster.discover_members(std::slice::from_ref(&nodes[leader_index].address)).await;
+    assert!(
+        !restarted.cluster.is_removed(),
+        "the node cannot know of its removal yet"
+    );
+    restarted
+        .cluster
+        .discover_members(std::slice::from_ref(&nodes[leader_index].address))
+        .await;
     assert!(restarted.cluster.is_removed());
-    let error =
-        restarted.cluster.join(&nodes[leader_index].address, restarted.info(), |_| {}).await.expect_err("its node id cannot be reused");
+    let error = restarted
+        .cluster
+        .join(&nodes[leader_index].address, restarted.info(), |_| {})
+        .await
+        .expect_err("its node id cannot be reused");
     assert_eq!(error.code(), ErrorCode::NodeRemoved);
 }
 
@@ -115,23 +158,35 @@ async fn leader_reports_its_own_removal_although_it_never_receives_the_last_entr
     let voters: Vec<NodeId> = nodes.iter().map(Node::id).chain([leaving.id()]).collect();
     leaving.faults.refuse_calls.store(true, Ordering::Relaxed);
     // The pending change keeps the leader from changing the voters, so its successor must do that.
-    let _pending_change = leaving.cluster.begin_joint_config(&voters).await.expect("a first step");
+    let _pending_change = leaving
+        .cluster
+        .begin_joint_config(&voters)
+        .await
+        .expect("a first step");
     let hand_over = async {
         let deadline = test_deadline();
         while !leaving.cluster.is_removed() {
             assert!(Instant::now() < deadline, "the removal was not committed");
             sleep(Duration::from_millis(10)).await;
         }
-        // The result is not checked, because the new leader cannot report its election to this node.
+        // The result is not checked, because the new leader cannot report its election to this
+        // node.
         drop(leaving.cluster.transfer(voters[0]).await);
     };
     let removal = async {
-        leaving.cluster.remove(leaving.id(), "ann").await.expect("a removal");
+        leaving
+            .cluster
+            .remove(leaving.id(), "ann")
+            .await
+            .expect("a removal");
         let is_complete = |node: &Node| {
             let status = node.cluster.status();
             !status.voters.contains(&leaving.id()) && !status.learners.contains(&leaving.id())
         };
-        assert!(nodes.iter().any(is_complete), "the removal was reported before it was complete");
+        assert!(
+            nodes.iter().any(is_complete),
+            "the removal was reported before it was complete"
+        );
     };
     tokio::join!(removal, hand_over);
 }

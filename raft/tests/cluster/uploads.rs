@@ -1,7 +1,8 @@
 //! Commands that are committed in parts, when the leader fails between two parts.
 
 use crate::harness::{
-    TEST_TIMEOUT, apply_site_command, large_site, state_bytes, test_deadline, three_node_site, wait_for_leader, wait_until_applied,
+    TEST_TIMEOUT, apply_site_command, large_site, state_bytes, test_deadline, three_node_site,
+    wait_for_leader, wait_until_applied,
 };
 use labkeeper_machine::{Machine, Reply};
 use rand::SeedableRng as _;

@@ -1,19 +1,24 @@
-//! Golden-file tests (see `golden.rs`) for user operations and owner reports about alarms, control, interlocks and actions. Also tests a
-//! snapshot that contains all of these, as nodes of this version store it.
+//! Golden-file tests (see `golden.rs`) for user operations and owner reports about alarms, control,
+//! interlocks and actions. Also tests a snapshot that contains all of these, as nodes of this
+//! version store it.
 
 use crate::file::{check, golden};
 use labkeeper_alarm::AlarmReport;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::{
-    ActionRequest, AlarmCommand, AlarmOp, CommandReport, ConditionReport, ControlOp, Dump, EntryStamp, FeatureLevel, InterlockCommand,
-    InterlockOp, LogCommand, Machine, NodeInfo, OperateCommand, Operation, RampOp, RampProgress, Reply, RequestOrigin, SelectionRequest,
+    ActionRequest, AlarmCommand, AlarmOp, CommandReport, ConditionReport, ControlOp, Dump,
+    EntryStamp, FeatureLevel, InterlockCommand, InterlockOp, LogCommand, Machine, NodeInfo,
+    OperateCommand, Operation, RampOp, RampProgress, Reply, RequestOrigin, SelectionRequest,
     SetpointRequest,
 };
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmKind, AlarmSpec, DeviceSpec, InterlockSpec, InterlockStage, Levels, Register, RouteSpec, SegmentSpec,
-    SiteSpec, Table, TagSpec, ValueType,
+    Access, ActionSpec, AlarmKind, AlarmSpec, DeviceSpec, InterlockSpec, InterlockStage, Levels,
+    Register, RouteSpec, SegmentSpec, SiteSpec, Table, TagSpec, ValueType,
 };
-use labkeeper_model::{AlarmId, CommandId, CommandState, Epoch, LeaseTerms, Name, NodeId, Scope, SessionId, TagPath, Timestamp, Value};
+use labkeeper_model::{
+    AlarmId, CommandId, CommandState, Epoch, LeaseTerms, Name, NodeId, Scope, SessionId, TagPath,
+    Timestamp, Value,
+};
 use labkeeper_raft::codec::{command, snapshot};
 use std::time::Duration;
 
@@ -52,29 +57,78 @@ fn reason() -> String {
 fn commands() -> Vec<GoldenCommand> {
     let interlock = |file, verdict, forced| {
         let states = vec![(name("lid"), verdict)];
-        let report = InterlockCommand::Report { node: NODE, segment: "cryo".into(), epoch: EPOCH, states, forced };
+        let report = InterlockCommand::Report {
+            node: NODE,
+            segment: "cryo".into(),
+            epoch: EPOCH,
+            states,
+            forced,
+        };
         (file, LogCommand::Interlock(report))
     };
     let healthy = interlock("command-interlock-report.v3", Verdict::Healthy, vec![]);
-    let open = Verdict::Tripped { reason: "it is open".into() };
-    let tripped = interlock("command-interlock-tripped.v3", open, vec![(name("lid"), path("setpoint"))]);
+    let open = Verdict::Tripped {
+        reason: "it is open".into(),
+    };
+    let tripped = interlock(
+        "command-interlock-tripped.v3",
+        open,
+        vec![(name("lid"), path("setpoint"))],
+    );
     let first = [
         ("command-fire-timers.v3", LogCommand::FireTimers),
-        ("command-confirm-site.v3", LogCommand::ConfirmSite { node: NODE, session: SessionId(1), version: 1 }),
+        (
+            "command-confirm-site.v3",
+            LogCommand::ConfirmSite {
+                node: NODE,
+                session: SessionId(1),
+                version: 1,
+            },
+        ),
     ];
-    first.into_iter().chain(alarm_commands()).chain([healthy]).chain(tag_commands()).chain([tripped]).chain(user_commands()).collect()
+    first
+        .into_iter()
+        .chain(alarm_commands())
+        .chain([healthy])
+        .chain(tag_commands())
+        .chain([tripped])
+        .chain(user_commands())
+        .collect()
 }
 
 fn alarm_commands() -> Vec<GoldenCommand> {
-    let report = |at, report| ConditionReport { alarm: alarm(), at: Timestamp(at), report };
+    let report = |at, report| ConditionReport {
+        alarm: alarm(),
+        at: Timestamp(at),
+        report,
+    };
     let reports = vec![
-        report(7, AlarmReport::Active { severity: 1, value: Some(Value::F64(31.0)) }),
-        report(8, AlarmReport::Bad { cause: "no answer".into() }),
+        report(
+            7,
+            AlarmReport::Active {
+                severity: 1,
+                value: Some(Value::F64(31.0)),
+            },
+        ),
+        report(
+            8,
+            AlarmReport::Bad {
+                cause: "no answer".into(),
+            },
+        ),
     ];
     let (alarm, actor) = (alarm(), ann());
     let until = Some(DEADLINE);
     let commands = [
-        ("command-alarm-report.v3", LogCommand::Alarm(AlarmCommand::Report { node: NODE, segment: "cryo".into(), epoch: EPOCH, reports })),
+        (
+            "command-alarm-report.v3",
+            LogCommand::Alarm(AlarmCommand::Report {
+                node: NODE,
+                segment: "cryo".into(),
+                epoch: EPOCH,
+                reports,
+            }),
+        ),
         (
             "command-alarm-acknowledge.v3",
             Operation::Alarm(alarm.clone(), AlarmOp::Acknowledge { occurrence: 1 })
@@ -82,9 +136,14 @@ fn alarm_commands() -> Vec<GoldenCommand> {
         ),
         (
             "command-alarm-shelve.v3",
-            Operation::Alarm(alarm.clone(), AlarmOp::Shelve { until }).into_command(RequestOrigin::new(actor.clone(), reason())),
+            Operation::Alarm(alarm.clone(), AlarmOp::Shelve { until })
+                .into_command(RequestOrigin::new(actor.clone(), reason())),
         ),
-        ("command-alarm-comment.v3", Operation::Alarm(alarm, AlarmOp::Comment).into_command(RequestOrigin::new(actor, "seen"))),
+        (
+            "command-alarm-comment.v3",
+            Operation::Alarm(alarm, AlarmOp::Comment)
+                .into_command(RequestOrigin::new(actor, "seen")),
+        ),
     ];
     commands.into()
 }
@@ -112,7 +171,14 @@ fn tag_commands() -> Vec<GoldenCommand> {
         assignments: vec![],
     };
     let progress = RampProgress::Started(Value::F64(20.0));
-    let ramp_report = OperateCommand::ReportRamp { node: NODE, segment: "cryo".into(), epoch: EPOCH, tag: tag.clone(), command, progress };
+    let ramp_report = OperateCommand::ReportRamp {
+        node: NODE,
+        segment: "cryo".into(),
+        epoch: EPOCH,
+        tag: tag.clone(),
+        command,
+        progress,
+    };
     let action = Operation::Action(ActionRequest {
         id: id(1),
         tag: path("start"),
@@ -122,13 +188,30 @@ fn tag_commands() -> Vec<GoldenCommand> {
         sender: labkeeper_machine::ActionSender::Client,
     })
     .into_command(RequestOrigin::new(ann(), reason()));
-    let select = Operation::Select(SelectionRequest { id: id(3), tag: path("valve"), value: Some(Value::Bool(true)) })
-        .into_command(RequestOrigin::new(ann(), "").with_client("cli"));
+    let select = Operation::Select(SelectionRequest {
+        id: id(3),
+        tag: path("valve"),
+        value: Some(Value::Bool(true)),
+    })
+    .into_command(RequestOrigin::new(ann(), "").with_client("cli"));
     vec![
         ("command-setpoint-ramp.v3", setpoint),
-        ("command-report-dispatched.v3", LogCommand::ReportCommands { node: NODE, reports: vec![started] }),
+        (
+            "command-report-dispatched.v3",
+            LogCommand::ReportCommands {
+                node: NODE,
+                reports: vec![started],
+            },
+        ),
         ("command-ramp-report.v3", LogCommand::Operate(ramp_report)),
-        ("command-ramp-steer.v3", Operation::Ramp { tag, op: RampOp::Pause }.into_command(RequestOrigin::new("bob", reason()))),
+        (
+            "command-ramp-steer.v3",
+            Operation::Ramp {
+                tag,
+                op: RampOp::Pause,
+            }
+            .into_command(RequestOrigin::new("bob", reason())),
+        ),
         ("command-action.v3", action),
         ("command-select.v3", select),
     ]
@@ -139,27 +222,42 @@ fn user_commands() -> Vec<GoldenCommand> {
     let duration = Duration::from_secs(30);
     let take = Operation::Control(scope.clone(), ControlOp::Take { duration })
         .into_command(RequestOrigin::new(ann(), reason()).with_client("cli"));
-    let ask = Operation::Control(scope, ControlOp::Ask).into_command(RequestOrigin::new("bob", reason()));
-    let comment = Operation::Alarm(alarm(), AlarmOp::Comment).into_command(RequestOrigin::new(ann(), reason()));
-    let defeat =
-        Operation::Interlock(name("lid"), InterlockOp::Defeat { until: DEADLINE }).into_command(RequestOrigin::new(ann(), reason()));
+    let ask =
+        Operation::Control(scope, ControlOp::Ask).into_command(RequestOrigin::new("bob", reason()));
+    let comment = Operation::Alarm(alarm(), AlarmOp::Comment)
+        .into_command(RequestOrigin::new(ann(), reason()));
+    let defeat = Operation::Interlock(name("lid"), InterlockOp::Defeat { until: DEADLINE })
+        .into_command(RequestOrigin::new(ann(), reason()));
     vec![
         ("command-interlock-defeat.v3", defeat),
         ("command-control-take.v3", take),
         ("command-control-ask.v3", ask),
-        ("command-cancel.v3", Operation::Cancel { id: id(1) }.into_command(RequestOrigin::new(ann(), reason()))),
+        (
+            "command-cancel.v3",
+            Operation::Cancel { id: id(1) }.into_command(RequestOrigin::new(ann(), reason())),
+        ),
         ("command-once.v4", comment.with_request_id(id(9))),
     ]
 }
 
 fn site() -> SiteSpec {
     let writable_tag = |table: Table, address: u16, tag: TagSpec| {
-        let mut tag = TagSpec { access: Access::ReadWrite, ..tag };
+        let mut tag = TagSpec {
+            access: Access::ReadWrite,
+            ..tag
+        };
         tag.source = Register { table, address }.into();
         tag
     };
-    let kind = AlarmKind::Levels(Levels { hi: Some(30.0), ..Levels::default() });
-    let high = AlarmSpec { name: name("high"), kind, ..AlarmSpec::default() };
+    let kind = AlarmKind::Levels(Levels {
+        hi: Some(30.0),
+        ..Levels::default()
+    });
+    let high = AlarmSpec {
+        name: name("high"),
+        kind,
+        ..AlarmSpec::default()
+    };
     let setpoint = TagSpec {
         value_type: ValueType::F64,
         alarms: vec![high],
@@ -167,15 +265,27 @@ fn site() -> SiteSpec {
         ramp_per_s: Some(1.0),
         ..TagSpec::default()
     };
-    let start = TagSpec { action: Some(ActionSpec::default()), ..TagSpec::default() };
-    let valve = TagSpec { value_type: ValueType::Bool, select: Some(Duration::from_secs(10)), ..TagSpec::default() };
+    let start = TagSpec {
+        action: Some(ActionSpec::default()),
+        ..TagSpec::default()
+    };
+    let valve = TagSpec {
+        value_type: ValueType::Bool,
+        select: Some(Duration::from_secs(10)),
+        ..TagSpec::default()
+    };
     let tags = [
         (name("setpoint"), writable_tag(Table::Holding, 0, setpoint)),
         (name("start"), writable_tag(Table::Holding, 8, start)),
         (name("valve"), writable_tag(Table::Coil, 0, valve)),
     ]
     .into();
-    let device = DeviceSpec { segment: name("cryo"), address: "chiller.lab:502".into(), tags, ..DeviceSpec::default() };
+    let device = DeviceSpec {
+        segment: name("cryo"),
+        address: "chiller.lab:502".into(),
+        tags,
+        ..DeviceSpec::default()
+    };
     let lid = InterlockSpec {
         stage: InterlockStage::Protect,
         require: "cryo/chiller-1/start < 1".into(),
@@ -185,10 +295,24 @@ fn site() -> SiteSpec {
     };
     SiteSpec {
         name: "lab".into(),
-        segments: [(name("cryo"), SegmentSpec { home: None, ..SegmentSpec::default() })].into(),
+        segments: [(
+            name("cryo"),
+            SegmentSpec {
+                home: None,
+                ..SegmentSpec::default()
+            },
+        )]
+        .into(),
         devices: [(name("chiller-1"), device)].into(),
         interlocks: [(name("lid"), lid)].into(),
-        routes: [(name("ops"), RouteSpec { webhook: Some("http://pager.lab/".into()), ..RouteSpec::default() })].into(),
+        routes: [(
+            name("ops"),
+            RouteSpec {
+                webhook: Some("http://pager.lab/".into()),
+                ..RouteSpec::default()
+            },
+        )]
+        .into(),
         ..SiteSpec::default()
     }
 }
@@ -204,17 +328,44 @@ fn machine() -> Machine {
         driver_digests: [].into(),
     };
     let setup = [
-        LogCommand::InitializeSite { level: FeatureLevel::One, site_id: *b"site-of-16-bytes", node: first_node },
-        Operation::ApplySite { site: site(), expected_version: None }.into_command(RequestOrigin::new("ann", "")),
-        LogCommand::OpenSession { node: NodeId(1), after: SessionId(0), terms: LeaseTerms::default() },
+        LogCommand::InitializeSite {
+            level: FeatureLevel::One,
+            site_id: *b"site-of-16-bytes",
+            node: first_node,
+        },
+        Operation::ApplySite {
+            site: site(),
+            expected_version: None,
+        }
+        .into_command(RequestOrigin::new("ann", "")),
+        LogCommand::OpenSession {
+            node: NodeId(1),
+            after: SessionId(0),
+            terms: LeaseTerms::default(),
+        },
     ];
     let mut machine = Machine::new();
-    for (index, command) in (1_u64..).zip(setup.into_iter().chain(commands().into_iter().map(|(_, command)| command))) {
-        let at = EntryStamp { index, time: Timestamp(1_000 + i64::try_from(index).expect("small")), term: 3 };
+    for (index, command) in (1_u64..).zip(
+        setup
+            .into_iter()
+            .chain(commands().into_iter().map(|(_, command)| command)),
+    ) {
+        let at = EntryStamp {
+            index,
+            time: Timestamp(1_000 + i64::try_from(index).expect("small")),
+            term: 3,
+        };
         let applied = machine.apply(at, command.clone());
         let none_refused = Ok(Reply::Reported { refused: 0 });
-        let is_accepted = applied.reply.is_ok() && (!matches!(applied.reply, Ok(Reply::Reported { .. })) || applied.reply == none_refused);
-        assert!(is_accepted, "{command:?}: {:?}, {:?}", applied.reply, machine.ownership("cryo"));
+        let is_accepted = applied.reply.is_ok()
+            && (!matches!(applied.reply, Ok(Reply::Reported { .. }))
+                || applied.reply == none_refused);
+        assert!(
+            is_accepted,
+            "{command:?}: {:?}, {:?}",
+            applied.reply,
+            machine.ownership("cryo")
+        );
     }
     assert_eq!(machine.violations(), vec![]);
     machine
@@ -223,16 +374,27 @@ fn machine() -> Machine {
 #[test]
 fn alarm_control_and_interlock_commands_match_golden_bytes() {
     for (file, value) in commands() {
-        check(file, &value, |value| command::encode(value).to_vec(), |bytes| command::decode(&bytes).expect("a command"));
+        check(
+            file,
+            &value,
+            |value| command::encode(value).to_vec(),
+            |bytes| command::decode(&bytes).expect("a command"),
+        );
     }
 }
 
 /// A snapshot in the current format is restored completely, and is encoded to the same bytes again.
 #[test]
 fn full_snapshot_round_trips() {
-    let bytes = golden("snapshot.v4", || snapshot::encode(&machine().dump()).to_vec());
+    let bytes = golden("snapshot.v4", || {
+        snapshot::encode(&machine().dump()).to_vec()
+    });
     let dump = snapshot::decode(&bytes).expect("a state");
-    assert_eq!(snapshot::encode(&dump).to_vec(), bytes, "the encoded bytes differ from the golden file");
+    assert_eq!(
+        snapshot::encode(&dump).to_vec(),
+        bytes,
+        "the encoded bytes differ from the golden file"
+    );
     let restored = restore_and_check(dump, 3);
     assert!(restored.dedup_table().get(&id(9)).is_some());
 }
@@ -240,17 +402,36 @@ fn full_snapshot_round_trips() {
 /// Format 3 has no deduplication table, so the restored table is empty.
 #[test]
 fn format_3_snapshot_is_restored_with_empty_dedup_table() {
-    let dump = snapshot::decode(&golden("snapshot.v3", || panic!("this version cannot write format 3"))).expect("a state");
+    let dump = snapshot::decode(&golden("snapshot.v3", || {
+        panic!("this version cannot write format 3")
+    }))
+    .expect("a state");
     assert!(restore_and_check(dump, 2).dedup_table().is_empty());
 }
 
 fn restore_and_check(dump: Dump, comments: usize) -> Machine {
     let restored = Machine::restore(dump);
-    assert!(restored.violation_log().is_empty(), "{:?}", restored.violation_log());
+    assert!(
+        restored.violation_log().is_empty(),
+        "{:?}",
+        restored.violation_log()
+    );
     let alarm = restored.alarm(&alarm()).expect("an alarm");
-    assert!(alarm.overrides.shelf.is_some() && alarm.comments.len() == comments, "{alarm:?}");
-    assert!(restored.ramp(&path("setpoint")).is_some() && restored.selection(&path("valve")).is_some());
-    assert_eq!(restored.command(&id(1)).map(|record| record.state()), Some(CommandState::Cancelled));
-    assert!(restored.interlock("lid").is_some_and(|lid| lid.defeat().is_some()));
+    assert!(
+        alarm.overrides.shelf.is_some() && alarm.comments.len() == comments,
+        "{alarm:?}"
+    );
+    assert!(
+        restored.ramp(&path("setpoint")).is_some() && restored.selection(&path("valve")).is_some()
+    );
+    assert_eq!(
+        restored.command(&id(1)).map(|record| record.state()),
+        Some(CommandState::Cancelled)
+    );
+    assert!(
+        restored
+            .interlock("lid")
+            .is_some_and(|lid| lid.defeat().is_some())
+    );
     restored
 }

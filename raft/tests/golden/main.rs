@@ -1,6 +1,7 @@
-//! Golden-file tests of the stored formats. A golden file is never changed. It must still decode to the same value, and this version must
-//! encode that value to the same bytes.
+//! Golden-file tests of the stored formats. A golden file is never changed. It must still decode to
+//! the same value, and this version must encode that value to the same bytes.
 //!
-//! A new kind of record gets a new file: `UPDATE=1 cargo test --test golden` writes the missing files, and only those.
+//! A new kind of record gets a new file: `UPDATE=1 cargo test --test golden` writes the missing
+//! files, and only those.
 
 automod::dir!("tests/golden");

@@ -7,12 +7,36 @@ use labkeeper_raft::codec::command;
 
 #[test]
 fn reports_match_golden_bytes() {
-    let (node, tags) = (NodeId(1), |path| vec![TagPath::parse(path).expect("a path")]);
-    let reports = vec![(AlarmId::parse("system/not-safe/oven").expect("an alarm"), true, "on".to_owned())];
-    let of_owner = AlarmCommand::ReportOwner { node, segment: "a".into(), epoch: Epoch(2), reports };
-    let lease_loss = AlarmCommand::ReportLeaseLoss { node, at: Timestamp(3), written: tags("a/oven/x"), unconfirmed: tags("a/oven/y") };
-    for (name, report) in [("command-owner-alarms.v7", of_owner), ("command-lease-loss.v7", lease_loss)] {
+    let (node, tags) = (NodeId(1), |path| {
+        vec![TagPath::parse(path).expect("a path")]
+    });
+    let reports = vec![(
+        AlarmId::parse("system/not-safe/oven").expect("an alarm"),
+        true,
+        "on".to_owned(),
+    )];
+    let of_owner = AlarmCommand::ReportOwner {
+        node,
+        segment: "a".into(),
+        epoch: Epoch(2),
+        reports,
+    };
+    let lease_loss = AlarmCommand::ReportLeaseLoss {
+        node,
+        at: Timestamp(3),
+        written: tags("a/oven/x"),
+        unconfirmed: tags("a/oven/y"),
+    };
+    for (name, report) in [
+        ("command-owner-alarms.v7", of_owner),
+        ("command-lease-loss.v7", lease_loss),
+    ] {
         let decode = |bytes: Vec<u8>| command::decode(&bytes).expect("a command");
-        file::check(name, &LogCommand::Alarm(report), |report| command::encode(report).to_vec(), decode);
+        file::check(
+            name,
+            &LogCommand::Alarm(report),
+            |report| command::encode(report).to_vec(),
+            decode,
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Golden-file tests for the run journals of programs: the command that appends to a journal, and the journals in a snapshot.
+//! Golden-file tests for the run journals of programs: the command that appends to a journal, and
+//! the journals in a snapshot.
 
 use crate::file;
 use labkeeper_machine::runs::{Run, RunAppend, RunEnd, RunStep};
@@ -28,16 +29,40 @@ fn step() -> RunStep {
 }
 
 fn end() -> RunEnd {
-    RunEnd { state: "failed".into(), message: "KeyError".into(), traceback: "line 7".into(), time: Timestamp(8) }
+    RunEnd {
+        state: "failed".into(),
+        message: "KeyError".into(),
+        traceback: "line 7".into(),
+        time: Timestamp(8),
+    }
 }
 
 #[test]
 fn append_matches_golden_bytes() {
-    let (step, end) = (Some(RunStep { number: 1, ..step() }), Some(end()));
-    let append = RunAppend { device: device(), run: "r".into(), attempt: 2, writer: "w".into(), code: "c".into(), step, end };
+    let (step, end) = (
+        Some(RunStep {
+            number: 1,
+            ..step()
+        }),
+        Some(end()),
+    );
+    let append = RunAppend {
+        device: device(),
+        run: "r".into(),
+        attempt: 2,
+        writer: "w".into(),
+        code: "c".into(),
+        step,
+        end,
+    };
     let request = Operation::AppendRun(append).into_command(RequestOrigin::new("ann", ""));
     let decode = |bytes: Vec<u8>| command::decode(&bytes).expect("a command");
-    file::check("command-append-run.v6", &request, |request| command::encode(request).to_vec(), decode);
+    file::check(
+        "command-append-run.v6",
+        &request,
+        |request| command::encode(request).to_vec(),
+        decode,
+    );
 }
 
 #[test]
@@ -53,9 +78,16 @@ fn runs_are_read_from_snapshots() {
         is_full: true,
         end: Some(end()),
     };
-    let dump = Dump { feature_level: FeatureLevel::Three, runs: [(device(), run)].into(), ..Dump::default() };
+    let dump = Dump {
+        feature_level: FeatureLevel::Three,
+        runs: [(device(), run)].into(),
+        ..Dump::default()
+    };
     let fresh = snapshot::encode(&dump).to_vec();
     for bytes in [file::golden("snapshot-runs.v6", || fresh.clone()), fresh] {
-        assert_eq!(snapshot::decode(&bytes).expect("a snapshot").runs, dump.runs);
+        assert_eq!(
+            snapshot::decode(&bytes).expect("a snapshot").runs,
+            dump.runs
+        );
     }
 }

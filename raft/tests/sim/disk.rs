@@ -44,7 +44,9 @@ pub(crate) struct DiskImage {
 impl DiskImage {
     /// Returns the last index of the log, counting entries that were purged into a snapshot.
     pub(crate) fn last_entry(&self) -> u64 {
-        self.entries.last_key_value().map_or(self.purged_below.saturating_sub(1), |(index, _)| *index)
+        self.entries
+            .last_key_value()
+            .map_or(self.purged_below.saturating_sub(1), |(index, _)| *index)
     }
 }
 
@@ -66,7 +68,10 @@ struct Queue {
 
 impl SimDisk {
     pub(crate) fn new(acknowledges_before_sync: bool) -> Self {
-        Self { acknowledges_before_sync, ..Self::default() }
+        Self {
+            acknowledges_before_sync,
+            ..Self::default()
+        }
     }
 
     /// Cuts and restores the power. Returns a handle for the node's next boot.
@@ -98,7 +103,11 @@ impl SimDisk {
 
     fn medium(&self) -> io::Result<MutexGuard<'_, Medium>> {
         let medium = self.medium.lock();
-        if medium.power_losses == self.boot { Ok(medium) } else { Err(io::Error::other("the node is off")) }
+        if medium.power_losses == self.boot {
+            Ok(medium)
+        } else {
+            Err(io::Error::other("the node is off"))
+        }
     }
 
     pub(crate) fn is_on(&self) -> bool {
@@ -121,7 +130,12 @@ impl SimDisk {
                 return;
             }
             for done in round.callbacks {
-                done(result.as_ref().copied().map_err(|e| io::Error::other(e.to_string())));
+                done(
+                    result
+                        .as_ref()
+                        .copied()
+                        .map_err(|e| io::Error::other(e.to_string())),
+                );
             }
         }
     }
@@ -159,7 +173,13 @@ impl Disk for SimDisk {
     }
 
     fn entries(&self, from: u64, to: u64) -> io::Result<Vec<(u64, Bytes)>> {
-        Ok(self.medium()?.image.entries.range(from..to).map(|(index, bytes)| (*index, bytes.clone())).collect())
+        Ok(self
+            .medium()?
+            .image
+            .entries
+            .range(from..to)
+            .map(|(index, bytes)| (*index, bytes.clone()))
+            .collect())
     }
 
     fn mark(&self, name: &str) -> io::Result<Option<Bytes>> {
@@ -169,12 +189,20 @@ impl Disk for SimDisk {
 
 impl SnapshotDisk for SimDisk {
     fn save(&self, name: &str, pieces: &[&[u8]]) -> io::Result<()> {
-        self.medium()?.image.files.insert(name.to_owned(), pieces.concat().into());
+        self.medium()?
+            .image
+            .files
+            .insert(name.to_owned(), pieces.concat().into());
         Ok(())
     }
 
     fn load(&self, name: &str) -> io::Result<Bytes> {
-        self.medium()?.image.files.get(name).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.medium()?
+            .image
+            .files
+            .get(name)
+            .cloned()
+            .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn keep_only(&self, name: &str) -> io::Result<()> {

@@ -1,5 +1,5 @@
-//! Injects faults: partitions, slow links, power loss, needless elections, wrong hints that the leader has died, large site
-//! configurations, and the rollback of a disk to an older copy.
+//! Injects faults: partitions, slow links, power loss, needless elections, wrong hints that the
+//! leader has died, large site configurations, and the rollback of a disk to an older copy.
 
 use crate::disk::random;
 use crate::runtime::SimRuntime;
@@ -10,17 +10,22 @@ use std::time::Duration;
 
 /// The number of conditions in a large site configuration. They bring its size to 55 kB.
 const LARGE_CONFIG_CONDITIONS: usize = 100;
-/// The bandwidth of a slow link. At this rate, sending a large site configuration takes longer than an election timeout.
+/// The bandwidth of a slow link. At this rate, sending a large site configuration takes longer than
+/// an election timeout.
 const SLOW_LINK_BYTES_PER_S: u64 = 100_000;
-/// The time within which a rolled-back node must stop. Another node has to call it, and then it checks its log for one second.
+/// The time within which a rolled-back node must stop. Another node has to call it, and then it
+/// checks its log for one second.
 const ROLLBACK_DETECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl World {
     pub(crate) async fn inject_fault(&self) {
         self.inject_main_fault().await;
-        // These hints are wrong if the leader is running. If the fault has cut it off, they cause an election within its lease.
+        // These hints are wrong if the leader is running. If the fault has cut it off, they cause
+        // an election within its lease.
         let hinted: Vec<u64> = NODES.into_iter().filter(|_| random(2) == 0).collect();
-        self.trace(&format!("nodes {hinted:?} get a hint that the leader has died"));
+        self.trace(&format!(
+            "nodes {hinted:?} get a hint that the leader has died"
+        ));
         self.hint(&hinted);
     }
 
@@ -45,7 +50,11 @@ impl World {
                 self.network.lock().heal();
             }
             2 | 3 => {
-                let targets = if random(3) == 0 { NODES.to_vec() } else { vec![1 + random(3)] };
+                let targets = if random(3) == 0 {
+                    NODES.to_vec()
+                } else {
+                    vec![1 + random(3)]
+                };
                 self.trace(&format!("nodes {targets:?} lose power"));
                 self.lose_power(&targets).await;
             }
@@ -60,14 +69,24 @@ impl World {
             5 => {
                 let id = 1 + random(3);
                 self.trace(&format!("the links of node {id} become slow"));
-                self.network.lock().bandwidth.insert(id, SLOW_LINK_BYTES_PER_S);
+                self.network
+                    .lock()
+                    .bandwidth
+                    .insert(id, SLOW_LINK_BYTES_PER_S);
             }
             6 => {
                 let conditions = LARGE_CONFIG_CONDITIONS * usize::try_from(random(2)).unwrap_or(0);
-                self.trace(&format!("a client applies a configuration with {conditions} conditions"));
+                self.trace(&format!(
+                    "a client applies a configuration with {conditions} conditions"
+                ));
                 let world = self.clone();
                 let _detached = SimRuntime::spawn(async move {
-                    while world.propose(apply_site_command(conditions)).await.is_none() && world.is_running() {}
+                    while world
+                        .propose(apply_site_command(conditions))
+                        .await
+                        .is_none()
+                        && world.is_running()
+                    {}
                 });
             }
             _ => self.roll_back_disk().await,
@@ -87,7 +106,11 @@ impl World {
     }
 
     async fn lose_power(&self, targets: &[u64]) {
-        let targets: Vec<u64> = targets.iter().copied().filter(|id| !self.network.lock().stopped.contains(id)).collect();
+        let targets: Vec<u64> = targets
+            .iter()
+            .copied()
+            .filter(|id| !self.network.lock().stopped.contains(id))
+            .collect();
         targets.iter().for_each(|id| self.switch_off(*id));
         // If only the processes have died, the other nodes see their connections break.
         if random(2) == 0 {
@@ -109,10 +132,11 @@ impl World {
         }
     }
 
-    /// Rolls a node's disk back to a copy that lacks entries which both other nodes know it has stored. Before the rollback, one of the
-    /// other nodes is isolated, so that it misses the entries that the node acknowledges. After the rollback, the remaining one is
-    /// isolated, so the node's vote could elect a leader without those entries. The rolled-back node must stop. No other fault is injected
-    /// until it has stopped.
+    /// Rolls a node's disk back to a copy that lacks entries which both other nodes know it has
+    /// stored. Before the rollback, one of the other nodes is isolated, so that it misses the
+    /// entries that the node acknowledges. After the rollback, the remaining one is isolated, so
+    /// the node's vote could elect a leader without those entries. The rolled-back node must stop.
+    /// No other fault is injected until it has stopped.
     async fn roll_back_disk(&self) {
         let id = 1 + random(3);
         let mut others: Vec<u64> = NODES.into_iter().filter(|other| *other != id).collect();
@@ -121,9 +145,16 @@ impl World {
         }
         let node_id = self.network.lock().node_ids[&id];
         let copy = self.copies.lock().get(&id).cloned();
-        let durable_index_at = |other: &u64| self.replicas.lock().get(other).map_or(0, |replica| replica.durable_index_of(node_id));
+        let durable_index_at = |other: &u64| {
+            self.replicas
+                .lock()
+                .get(other)
+                .map_or(0, |replica| replica.durable_index_of(node_id))
+        };
         let durable_index = others.iter().map(durable_index_at).min().unwrap_or(0);
-        let Some(copy) = copy.filter(|copy| copy.last_entry() < durable_index && self.network.lock().nodes.len() == NODES.len()) else {
+        let Some(copy) = copy.filter(|copy| {
+            copy.last_entry() < durable_index && self.network.lock().nodes.len() == NODES.len()
+        }) else {
             return;
         };
         self.copies.lock().remove(&id);
@@ -144,8 +175,14 @@ impl World {
                 SimRuntime::sleep(Duration::from_millis(10)).await;
             }
         };
-        if SimRuntime::timeout(ROLLBACK_DETECTION_TIMEOUT, stopped).await.is_err() && !self.planted.trust_disks {
-            self.oracle.lock().add_violation(format!("node {id} keeps running with a rolled-back disk"));
+        if SimRuntime::timeout(ROLLBACK_DETECTION_TIMEOUT, stopped)
+            .await
+            .is_err()
+            && !self.planted.trust_disks
+        {
+            self.oracle
+                .lock()
+                .add_violation(format!("node {id} keeps running with a rolled-back disk"));
         }
         self.replicas.lock().remove(&id);
         self.network.lock().heal();

@@ -1,4 +1,5 @@
-//! A watch channel that wakes its receivers in a fixed order. tokio's channel wakes them in a random order, so it only stores the value.
+//! A watch channel that wakes its receivers in a fixed order. tokio's channel wakes them in a
+//! random order, so it only stores the value.
 
 use futures::FutureExt as _;
 use openraft_rt::watch::{RecvError, SendError};
@@ -25,7 +26,10 @@ impl Watch for OrderedWatch {
     type Ref<'a, T: OptionalSend + 'a> = watch::Ref<'a, T>;
 
     fn channel<T: OptionalSend + OptionalSync>(init: T) -> (Self::Sender<T>, Self::Receiver<T>) {
-        let sender = Sender { value: watch::Sender::new(init), waiters: Arc::default() };
+        let sender = Sender {
+            value: watch::Sender::new(init),
+            waiters: Arc::default(),
+        };
         let receiver = sender.subscribe();
         (sender, receiver)
     }
@@ -51,7 +55,10 @@ impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for Sender<T> 
     }
 
     fn subscribe(&self) -> Receiver<T> {
-        Receiver { value: self.value.subscribe(), waiters: self.waiters.clone() }
+        Receiver {
+            value: self.value.subscribe(),
+            waiters: self.waiters.clone(),
+        }
     }
 }
 
@@ -86,12 +93,18 @@ impl<T> Drop for Sender<T> {
 // `derive` would require `T: Clone`.
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
-        Self { value: self.value.clone(), waiters: self.waiters.clone() }
+        Self {
+            value: self.value.clone(),
+            waiters: self.waiters.clone(),
+        }
     }
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        Self { value: self.value.clone(), waiters: self.waiters.clone() }
+        Self {
+            value: self.value.clone(),
+            waiters: self.waiters.clone(),
+        }
     }
 }

@@ -1,6 +1,8 @@
-//! A deterministic runtime: tokio on one thread, with a paused clock and seeded random numbers. Timers have a resolution of a millisecond.
+//! A deterministic runtime: tokio on one thread, with a paused clock and seeded random numbers.
+//! Timers have a resolution of a millisecond.
 //!
-//! Simulated code must not use threads, `select!` without `biased`, or tokio's watch channel. Each of them would reorder tasks randomly.
+//! Simulated code must not use threads, `select!` without `biased`, or tokio's watch channel. Each
+//! of them would reorder tasks randomly.
 
 use crate::ordered_watch::OrderedWatch;
 use openraft_rt::{AsyncRuntime, OptionalSend};
@@ -34,7 +36,8 @@ impl AsyncRuntime for SimRuntime {
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
     type Instant = SimInstant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> =
+        <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = SmallRng;
     type Mpsc = TokioMpsc;
     type Watch = OrderedWatch;
@@ -57,11 +60,17 @@ impl AsyncRuntime for SimRuntime {
         TokioRuntime::sleep_until(deadline)
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(
+        duration: Duration,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         TokioRuntime::timeout(duration, future)
     }
 
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
+        deadline: Self::Instant,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         TokioRuntime::timeout_at(deadline, future)
     }
 
@@ -80,7 +89,11 @@ impl AsyncRuntime for SimRuntime {
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
         // A run uses far fewer than 2^32 generators, so consecutive seeds share none.
         NEXT_SEED.set(self.seed.rotate_left(32));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .expect("a runtime");
         runtime.block_on(future)
     }
 }

@@ -1,7 +1,12 @@
 //! The commands of the simulation. Its site has a single setpoint, which all clients write.
 
-use labkeeper_machine::{FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, SetpointRequest};
-use labkeeper_model::site::{Access, ConditionSpec, DeviceSpec, Register, SegmentSpec, SiteSpec, TagSpec, Takeover, ValueType};
+use labkeeper_machine::{
+    FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, SetpointRequest,
+};
+use labkeeper_model::site::{
+    Access, ConditionSpec, DeviceSpec, Register, SegmentSpec, SiteSpec, TagSpec, Takeover,
+    ValueType,
+};
 use labkeeper_model::{CommandId, Name, TagPath, Timestamp, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,14 +28,22 @@ fn node(n: u8) -> NodeInfo {
 }
 
 pub(crate) fn initialize_command() -> LogCommand {
-    LogCommand::InitializeSite { level: FeatureLevel::One, site_id: [7; 16], node: node(1) }
+    LogCommand::InitializeSite {
+        level: FeatureLevel::One,
+        site_id: [7; 16],
+        node: node(1),
+    }
 }
 
 pub(crate) fn admit_command(n: u8) -> LogCommand {
-    LogCommand::AdmitNode { node: node(n), level: FeatureLevel::One }
+    LogCommand::AdmitNode {
+        node: node(n),
+        level: FeatureLevel::One,
+    }
 }
 
-/// Returns a command that applies a site configuration with this many conditions, each with a long description.
+/// Returns a command that applies a site configuration with this many conditions, each with a long
+/// description.
 pub(crate) fn apply_site_command(conditions: usize) -> LogCommand {
     let tag = TagSpec {
         description: String::new(),
@@ -57,7 +70,15 @@ pub(crate) fn apply_site_command(conditions: usize) -> LogCommand {
         tags: [(name("setpoint"), tag)].into(),
         ..DeviceSpec::default()
     };
-    let condition = |n| (name(&format!("condition-{n}")), ConditionSpec { description: "in words ".repeat(60), expr: "true".into() });
+    let condition = |n| {
+        (
+            name(&format!("condition-{n}")),
+            ConditionSpec {
+                description: "in words ".repeat(60),
+                expr: "true".into(),
+            },
+        )
+    };
     let site = SiteSpec {
         name: "simulated".into(),
         conditions: (0..conditions).map(condition).collect(),
@@ -66,7 +87,11 @@ pub(crate) fn apply_site_command(conditions: usize) -> LogCommand {
         devices: BTreeMap::from([(name("chiller"), device)]),
         ..SiteSpec::default()
     };
-    Operation::ApplySite { site, expected_version: None }.into_command(RequestOrigin::new("ann", ""))
+    Operation::ApplySite {
+        site,
+        expected_version: None,
+    }
+    .into_command(RequestOrigin::new("ann", ""))
 }
 
 /// Returns a setpoint command with a unique id and a unique value.

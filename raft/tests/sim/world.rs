@@ -1,5 +1,5 @@
-//! One simulation run with three nodes and three clients. It injects twelve faults, lets the cluster recover, and then runs the final
-//! checks.
+//! One simulation run with three nodes and three clients. It injects twelve faults, lets the
+//! cluster recover, and then runs the final checks.
 
 use crate::disk::{DiskImage, SimDisk, random};
 use crate::network::{NetworkState, Raft, SimNetwork};
@@ -28,8 +28,11 @@ use std::time::Duration;
 pub(crate) const NODES: [u64; 3] = [1, 2, 3];
 const CLIENTS: u64 = 3;
 const FAULTS_PER_RUN: u64 = 12;
-pub(crate) const TIMING: Timing =
-    Timing { heartbeat: Duration::from_millis(50), election_min: Duration::from_millis(150), election_max: Duration::from_millis(300) };
+pub(crate) const TIMING: Timing = Timing {
+    heartbeat: Duration::from_millis(50),
+    election_min: Duration::from_millis(150),
+    election_max: Duration::from_millis(300),
+};
 
 /// Bugs that are deliberately planted in a run, to test that the oracle detects them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -68,12 +71,18 @@ pub(crate) struct World {
     is_finished: Arc<AtomicBool>,
 }
 
-/// Runs one seed to its end. With an even seed the site has authentication, unless a bug is planted. With every third seed, one
-/// node behaves like version 0.2.
+/// Runs one seed to its end. With an even seed the site has authentication, unless a bug is
+/// planted. With every third seed, one node behaves like version 0.2.
 pub(crate) fn run_seed(seed: u64, planted: PlantedBugs) -> Outcome {
     SimRuntime::with_seed(seed).block_on(async move {
-        let world = World::new(planted, random(60), seed.is_multiple_of(3).then(|| 1 + random(3)));
-        world.run(seed.is_multiple_of(2) && planted == PlantedBugs::default()).await;
+        let world = World::new(
+            planted,
+            random(60),
+            seed.is_multiple_of(3).then(|| 1 + random(3)),
+        );
+        world
+            .run(seed.is_multiple_of(2) && planted == PlantedBugs::default())
+            .await;
         let mut oracle = world.oracle.lock();
         Outcome {
             violations: std::mem::take(&mut oracle.violations),
@@ -90,8 +99,15 @@ impl World {
     pub(crate) fn new(planted: PlantedBugs, loss: u64, old_node: Option<u64>) -> Self {
         Self {
             planted,
-            network: Arc::new(Mutex::new(NetworkState { loss, ..NetworkState::default() })),
-            disks: Arc::new(Mutex::new(NODES.map(|id| (id, SimDisk::new(planted.acknowledge_before_sync))).into())),
+            network: Arc::new(Mutex::new(NetworkState {
+                loss,
+                ..NetworkState::default()
+            })),
+            disks: Arc::new(Mutex::new(
+                NODES
+                    .map(|id| (id, SimDisk::new(planted.acknowledge_before_sync)))
+                    .into(),
+            )),
             replicas: Arc::default(),
             copies: Arc::default(),
             oracle: Arc::default(),
@@ -107,16 +123,33 @@ impl World {
         for id in NODES {
             self.start(id).await;
         }
-        let members: BTreeMap<NodeId, Member> = NODES.map(|id| (NodeId(id), Member { grpc: format!("node-{id}:7400").into() })).into();
+        let members: BTreeMap<NodeId, Member> = NODES
+            .map(|id| {
+                (
+                    NodeId(id),
+                    Member {
+                        grpc: format!("node-{id}:7400").into(),
+                    },
+                )
+            })
+            .into();
         let first = self.raft(1);
         first.initialize(members).await.expect("an empty node");
     }
 
     async fn run(&self, with_authentication: bool) {
         self.start_cluster().await;
-        for (id, command) in NODES.into_iter().zip([initialize_command(), admit_command(2), admit_command(3)]) {
+        for (id, command) in
+            NODES
+                .into_iter()
+                .zip([initialize_command(), admit_command(2), admit_command(3)])
+        {
             let node_id = loop {
-                if let Some(ProposalOutcome { reply: Ok(Reply::Node(node_id)), .. }) = self.propose(command.clone()).await {
+                if let Some(ProposalOutcome {
+                    reply: Ok(Reply::Node(node_id)),
+                    ..
+                }) = self.propose(command.clone()).await
+                {
                     break node_id;
                 }
             };
@@ -146,13 +179,22 @@ impl World {
         let shared = Arc::new(disk.clone());
         let replica = Replica::default();
         let (log, name) = LogStore::open(shared.clone(), shared.clone()).expect("an intact log");
-        let (snapshots, loaded) = Snapshots::open(shared.clone(), shared, name).expect("an intact snapshot");
-        let machine = StateMachine::new(replica.clone(), snapshots, loaded).expect("an intact snapshot");
+        let (snapshots, loaded) =
+            Snapshots::open(shared.clone(), shared, name).expect("an intact snapshot");
+        let machine =
+            StateMachine::new(replica.clone(), snapshots, loaded).expect("an intact snapshot");
         // Take snapshots after few entries, so that nodes often have to use them.
         let config = config(TIMING, 40, 10).expect("valid timing");
-        let network =
-            SimNetwork { state: self.network.clone(), me: id, disk, replica: replica.clone(), trusts_disks: self.planted.trust_disks };
-        let raft = Raft::new(NodeId(id), config, network.clone(), log, machine).await.expect("a Raft instance");
+        let network = SimNetwork {
+            state: self.network.clone(),
+            me: id,
+            disk,
+            replica: replica.clone(),
+            trusts_disks: self.planted.trust_disks,
+        };
+        let raft = Raft::new(NodeId(id), config, network.clone(), log, machine)
+            .await
+            .expect("a Raft instance");
         if self.old_node != Some(id) {
             let monitor = Arc::new(LeaderMonitor::<SimRuntime>::default());
             self.network.lock().monitors.insert(id, monitor.clone());
@@ -171,7 +213,11 @@ impl World {
     fn random_node(&self) -> Option<Raft> {
         let state = self.network.lock();
         let n = random(state.nodes.len().max(1) as u64);
-        state.nodes.values().nth(usize::try_from(n).unwrap_or(0)).cloned()
+        state
+            .nodes
+            .values()
+            .nth(usize::try_from(n).unwrap_or(0))
+            .cloned()
     }
 
     fn now(&self) -> Duration {
@@ -179,7 +225,11 @@ impl World {
     }
 
     pub(crate) fn trace(&self, event: &str) {
-        let _ = writeln!(self.history.lock(), "{:>10} us  {event}", self.now().as_micros());
+        let _ = writeln!(
+            self.history.lock(),
+            "{:>10} us  {event}",
+            self.now().as_micros()
+        );
     }
 
     /// Proposes a command to a random node. Returns `None` if that fails or takes more than 400 ms.
@@ -190,7 +240,8 @@ impl World {
         };
         let time = Timestamp(i64::try_from(self.now().as_nanos()).unwrap_or(0));
         let batch = EncodedBatch(encode_batch(time, vec![encode(&command)]));
-        let written = SimRuntime::timeout(Duration::from_millis(400), raft.client_write(batch)).await;
+        let written =
+            SimRuntime::timeout(Duration::from_millis(400), raft.client_write(batch)).await;
         let written = written.ok().and_then(Result::ok);
         let Some(written) = written else {
             SimRuntime::sleep(Duration::from_millis(1 + random(10))).await;
@@ -217,8 +268,13 @@ impl World {
                 Some(revocations) => revocations.attach_token(setpoint_command(client, number)),
                 None => setpoint_command(client, number),
             };
-            if let Some(ProposalOutcome { reply: Err(rejection), .. }) = self.propose(command).await {
-                self.oracle.lock().refused_as_revoked += usize::from(rejection.code == ErrorCode::TokenEnded);
+            if let Some(ProposalOutcome {
+                reply: Err(rejection),
+                ..
+            }) = self.propose(command).await
+            {
+                self.oracle.lock().refused_as_revoked +=
+                    usize::from(rejection.code == ErrorCode::TokenEnded);
             }
             SimRuntime::sleep(Duration::from_millis(1 + random(20))).await;
         }
@@ -228,9 +284,15 @@ impl World {
     pub(crate) async fn read(self) {
         while self.is_running() {
             SimRuntime::sleep(Duration::from_millis(5 + random(30))).await;
-            let Some(raft) = self.random_node() else { continue };
+            let Some(raft) = self.random_node() else {
+                continue;
+            };
             let before = self.oracle.lock().newest();
-            let barrier = SimRuntime::timeout(Duration::from_millis(400), raft.ensure_linearizable(READ_POLICY)).await;
+            let barrier = SimRuntime::timeout(
+                Duration::from_millis(400),
+                raft.ensure_linearizable(READ_POLICY),
+            )
+            .await;
             let id = *raft.node_id();
             let replica = self.replicas.lock().get(&id.0).cloned();
             if let (Ok(Ok(_)), Some(replica)) = (barrier, replica)
@@ -268,18 +330,35 @@ impl World {
         self.is_finished.store(true, Ordering::Relaxed);
         for _ in 0..100 {
             SimRuntime::sleep(Duration::from_millis(100)).await;
-            let applied: Vec<_> = self.replicas.lock().values().map(|replica| replica.read(Machine::applied)).collect();
+            let applied: Vec<_> = self
+                .replicas
+                .lock()
+                .values()
+                .map(|replica| replica.read(Machine::applied))
+                .collect();
             if applied.windows(2).all(|w| w[0] == w[1]) {
                 break;
             }
         }
         self.check_replicas();
         let replicas = self.replicas.lock().clone();
-        let states: Vec<(u64, Bytes)> =
-            replicas.iter().map(|(id, replica)| (*id, labkeeper_raft::codec::snapshot::encode(&replica.read(Machine::dump)))).collect();
+        let states: Vec<(u64, Bytes)> = replicas
+            .iter()
+            .map(|(id, replica)| {
+                (
+                    *id,
+                    labkeeper_raft::codec::snapshot::encode(&replica.read(Machine::dump)),
+                )
+            })
+            .collect();
         if states.windows(2).any(|w| w[0].1 != w[1].1) {
-            let applied: Vec<_> = replicas.iter().map(|(id, replica)| (*id, replica.read(Machine::applied))).collect();
-            self.oracle.lock().add_violation(format!("the nodes' states differ at the end: {applied:?}"));
+            let applied: Vec<_> = replicas
+                .iter()
+                .map(|(id, replica)| (*id, replica.read(Machine::applied)))
+                .collect();
+            self.oracle
+                .lock()
+                .add_violation(format!("the nodes' states differ at the end: {applied:?}"));
         }
         self.oracle.lock().check_final_state(&replicas);
         for (id, raft) in self.network.lock().nodes.clone() {
@@ -289,5 +368,9 @@ impl World {
 }
 
 fn newest_revision(machine: &Machine) -> Revision {
-    machine.setpoints().map(|(_, setpoint)| setpoint.revision).max().unwrap_or(Revision(0))
+    machine
+        .setpoints()
+        .map(|(_, setpoint)| setpoint.revision)
+        .max()
+        .unwrap_or(Revision(0))
 }

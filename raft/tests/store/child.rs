@@ -33,7 +33,8 @@ type Log = LogStore<TokioRuntime>;
 pub(crate) enum Backend {
     /// The whole log is stored in sled (format 1).
     Sled,
-    /// The log is stored in sled, with entries split into the large parts of version 0.1. sled stores such parts in separate files.
+    /// The log is stored in sled, with entries split into the large parts of version 0.1. sled
+    /// stores such parts in separate files.
     InLargeParts,
     /// Like `InLargeParts`, but those files are not synced. This is how version 0.1 works.
     AsVersion01,
@@ -44,16 +45,26 @@ pub(crate) enum Backend {
 }
 
 impl Backend {
-    const ALL: [Self; 5] = [Self::Sled, Self::InLargeParts, Self::AsVersion01, Self::Flushed, Self::Journal];
+    const ALL: [Self; 5] = [
+        Self::Sled,
+        Self::InLargeParts,
+        Self::AsVersion01,
+        Self::Flushed,
+        Self::Journal,
+    ];
 
     fn disk(self, dir: &Path) -> std::io::Result<Arc<dyn Disk>> {
-        let sled = |sync_mode, part_bytes| SledDisk::open_with(&dir.join("log"), sync_mode, part_bytes);
+        let sled =
+            |sync_mode, part_bytes| SledDisk::open_with(&dir.join("log"), sync_mode, part_bytes);
         Ok(match self {
             Self::Sled => Arc::new(sled(SyncMode::AllSynced, PART_BYTES_MAX)?),
             Self::InLargeParts => Arc::new(sled(SyncMode::AllSynced, PART_BYTES_0_1)?),
             Self::AsVersion01 => Arc::new(sled(SyncMode::FileSynced, PART_BYTES_0_1)?),
             Self::Flushed => Arc::new(sled(SyncMode::Flushed, PART_BYTES_MAX)?),
-            Self::Journal => Arc::new(JournaledDisk::open(sled(SyncMode::AllSynced, PART_BYTES_MAX)?, &dir.join("entries"))?),
+            Self::Journal => Arc::new(JournaledDisk::open(
+                sled(SyncMode::AllSynced, PART_BYTES_MAX)?,
+                &dir.join("entries"),
+            )?),
         })
     }
 }
@@ -62,12 +73,16 @@ impl Backend {
 pub(crate) fn open(dir: &Path, backend: Backend) -> Result<Log, String> {
     std::fs::create_dir_all(dir).map_err(|e| e.to_string())?;
     let disk = backend.disk(dir).map_err(|e| e.to_string())?;
-    let writer: Arc<dyn Writer> = Arc::new(WriterThread::start(disk.clone(), |_| {}).map_err(|e| e.to_string())?);
-    LogStore::open(disk, writer).map(|(log, _)| log).map_err(|e| e.to_string())
+    let writer: Arc<dyn Writer> =
+        Arc::new(WriterThread::start(disk.clone(), |_| {}).map_err(|e| e.to_string())?);
+    LogStore::open(disk, writer)
+        .map(|(log, _)| log)
+        .map_err(|e| e.to_string())
 }
 
-/// Returns the size of the entry at `index`. Most of every hundred entries are the size of a setpoint. Twenty in a row are medium-sized and
-/// fill whole database pages, like the batches of a busy site. One is the size of a site configuration with 1,500 tags.
+/// Returns the size of the entry at `index`. Most of every hundred entries are the size of a
+/// setpoint. Twenty in a row are medium-sized and fill whole database pages, like the batches of a
+/// busy site. One is the size of a site configuration with 1,500 tags.
 fn size(index: u64) -> usize {
     match index % 100 {
         40 => 400 * 1024,
@@ -85,7 +100,13 @@ pub(crate) fn entry_of_size(index: u64, size: usize) -> Entry {
     let mut bytes = index.to_be_bytes().repeat(size.div_ceil(8));
     bytes.truncate(size);
     Entry {
-        log_id: LogId { leader_id: LeaderId { term: 1, node_id: NodeId(1) }, index },
+        log_id: LogId {
+            leader_id: LeaderId {
+                term: 1,
+                node_id: NodeId(1),
+            },
+            index,
+        },
         payload: Payload::Normal(EncodedBatch(bytes.into())),
     }
 }
@@ -93,24 +114,40 @@ pub(crate) fn entry_of_size(index: u64, size: usize) -> Entry {
 /// The main function of the child process. Does nothing when it runs as a normal test.
 #[test]
 fn child_writes_until_it_is_stopped() {
-    let Some(dir) = std::env::var_os(DIR_VARIABLE) else { return };
+    let Some(dir) = std::env::var_os(DIR_VARIABLE) else {
+        return;
+    };
     let backend = std::env::var(BACKEND_VARIABLE).expect("the backend is set");
-    let backend = Backend::ALL.into_iter().find(|known| format!("{known:?}") == backend).expect("a known backend");
-    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    let backend = Backend::ALL
+        .into_iter()
+        .find(|known| format!("{known:?}") == backend)
+        .expect("a known backend");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .expect("a runtime");
     runtime.block_on(write(Path::new(&dir), backend));
 }
 
 async fn write(dir: &Path, backend: Backend) {
     let mut log = open(dir, backend).expect("a log");
-    let mut next = log.get_log_state().await.expect("a state").last_log_id.map_or(0, |id| id.index + 1);
+    let mut next = log
+        .get_log_state()
+        .await
+        .expect("a state")
+        .last_log_id
+        .map_or(0, |id| id.index + 1);
     let mut waiting = VecDeque::new();
     loop {
         let (sender, done) = Types::<TokioRuntime>::oneshot();
-        log.append([entry(next)], IOFlushed::signal(sender)).await.expect("an append");
+        log.append([entry(next)], IOFlushed::signal(sender))
+            .await
+            .expect("an append");
         waiting.push_back((next, done));
         next += 1;
         if next.is_multiple_of(VOTE_EVERY) {
-            log.save_vote(&Vote::new(next, NodeId(1))).await.expect("a vote");
+            log.save_vote(&Vote::new(next, NodeId(1)))
+                .await
+                .expect("a vote");
             print_line(&format!("vote {next}"));
         }
         if waiting.len() >= IN_FLIGHT
@@ -125,7 +162,9 @@ async fn write(dir: &Path, backend: Backend) {
 /// Prints one complete line and flushes it.
 fn print_line(line: &str) {
     let mut out = std::io::stdout().lock();
-    writeln!(out, "{line}").and_then(|()| out.flush()).expect("a reader");
+    writeln!(out, "{line}")
+        .and_then(|()| out.flush())
+        .expect("a reader");
 }
 
 /// The last entry and the last vote that a child has reported as durable.
@@ -146,12 +185,24 @@ impl WritingChild {
     pub(crate) fn start(dir: &Path, backend: Backend) -> Self {
         let mut command = Command::new(std::env::current_exe().expect("this program"));
         command
-            .args(["--exact", "child::child_writes_until_it_is_stopped", "--nocapture"])
+            .args([
+                "--exact",
+                "child::child_writes_until_it_is_stopped",
+                "--nocapture",
+            ])
             .env(DIR_VARIABLE, dir)
             .env(BACKEND_VARIABLE, format!("{backend:?}"));
-        let mut process = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("a child");
+        let mut process = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("a child");
         let output = BufReader::new(process.stdout.take().expect("its output"));
-        Self { process, output, acks: Acknowledgements::default() }
+        Self {
+            process,
+            output,
+            acks: Acknowledgements::default(),
+        }
     }
 
     /// Reads the child's output until this many more entries have been acknowledged.
@@ -175,19 +226,32 @@ impl WritingChild {
         if self.output.read_line(&mut line).unwrap_or(0) == 0 || !line.ends_with('\n') {
             return false;
         }
-        let number = |keyword: &str| line.trim().strip_prefix(keyword).and_then(|n| n.trim().parse::<u64>().ok());
+        let number = |keyword: &str| {
+            line.trim()
+                .strip_prefix(keyword)
+                .and_then(|n| n.trim().parse::<u64>().ok())
+        };
         self.acks.acknowledged = number("acknowledged").or(self.acks.acknowledged);
         self.acks.vote = number("vote").or(self.acks.vote);
         true
     }
 
-    /// Suspends the process with `SIGSTOP`, and waits until all its threads have stopped. They keep writing until one of them has handled
-    /// the signal, and a copy of the disk from that time would mix old and new blocks.
+    /// Suspends the process with `SIGSTOP`, and waits until all its threads have stopped. They keep
+    /// writing until one of them has handled the signal, and a copy of the disk from that time
+    /// would mix old and new blocks.
     pub(crate) fn freeze(&self) {
-        let pid = i32::try_from(self.process.id()).ok().and_then(rustix::process::Pid::from_raw).expect("a process id");
-        rustix::process::kill_process(pid, rustix::process::Signal::STOP).expect("the child is running");
-        let status = rustix::process::waitpid(Some(pid), rustix::process::WaitOptions::UNTRACED).expect("the child exists");
-        assert!(status.is_some_and(|(_, status)| status.stopped()), "the child has not stopped: {status:?}");
+        let pid = i32::try_from(self.process.id())
+            .ok()
+            .and_then(rustix::process::Pid::from_raw)
+            .expect("a process id");
+        rustix::process::kill_process(pid, rustix::process::Signal::STOP)
+            .expect("the child is running");
+        let status = rustix::process::waitpid(Some(pid), rustix::process::WaitOptions::UNTRACED)
+            .expect("the child exists");
+        assert!(
+            status.is_some_and(|(_, status)| status.stopped()),
+            "the child has not stopped: {status:?}"
+        );
     }
 
     /// Kills the process, reads its remaining output, and returns its last acknowledgements.
@@ -207,24 +271,49 @@ impl Drop for WritingChild {
     }
 }
 
-/// Opens the log and describes the first acknowledged entry or vote that is missing or wrong, if there is one.
-pub(crate) fn find_data_loss(dir: &Path, backend: Backend, acks: Acknowledgements) -> Option<String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+/// Opens the log and describes the first acknowledged entry or vote that is missing or wrong, if
+/// there is one.
+pub(crate) fn find_data_loss(
+    dir: &Path,
+    backend: Backend,
+    acks: Acknowledgements,
+) -> Option<String> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .expect("a runtime");
     runtime.block_on(async {
         let mut log = match open(dir, backend) {
             Ok(log) => log,
             Err(error) => return Some(format!("the log does not open: {error}")),
         };
-        let last = log.get_log_state().await.expect("a state").last_log_id.map(|id| id.index);
+        let last = log
+            .get_log_state()
+            .await
+            .expect("a state")
+            .last_log_id
+            .map(|id| id.index);
         if last < acks.acknowledged {
-            return Some(format!("entry {:?} was acknowledged, the last is {last:?}", acks.acknowledged));
+            return Some(format!(
+                "entry {:?} was acknowledged, the last is {last:?}",
+                acks.acknowledged
+            ));
         }
-        let vote = log.read_vote().await.expect("readable").map(|vote| vote.leader_id.term);
+        let vote = log
+            .read_vote()
+            .await
+            .expect("readable")
+            .map(|vote| vote.leader_id.term);
         if vote < acks.vote {
-            return Some(format!("vote {:?} was acknowledged, the last is {vote:?}", acks.vote));
+            return Some(format!(
+                "vote {:?} was acknowledged, the last is {vote:?}",
+                acks.vote
+            ));
         }
         let entries = log.try_get_log_entries(..).await.expect("readable");
-        let mismatch = entries.iter().zip(0..).find(|(found, index)| **found != entry(*index));
+        let mismatch = entries
+            .iter()
+            .zip(0..)
+            .find(|(found, index)| **found != entry(*index));
         mismatch.map(|(found, index)| format!("entry {index} is {found}"))
     })
 }

@@ -23,8 +23,15 @@ fn kill_repeatedly(backend: Backend) {
         // Vary the count, so that each kill hits the writer at a different point.
         child.wait_for_acks(60 + 37 * round);
         let acks = child.kill();
-        assert!(acks.acknowledged > before, "round {round}: the log must continue where it ended");
-        assert_eq!(find_data_loss(&path, backend, acks), None, "round {round}: {acks:?}");
+        assert!(
+            acks.acknowledged > before,
+            "round {round}: the log must continue where it ended"
+        );
+        assert_eq!(
+            find_data_loss(&path, backend, acks),
+            None,
+            "round {round}: {acks:?}"
+        );
         before = acks.acknowledged;
     }
     println!("{backend:?}: {ROUNDS} kills, {before:?} entries, none missing");

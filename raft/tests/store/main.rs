@@ -1,8 +1,9 @@
-//! Tests of the log store on a real disk. Acknowledged entries survive a kill and a power cut, disk usage is bounded, and openraft's
-//! storage test suite passes.
+//! Tests of the log store on a real disk. Acknowledged entries survive a kill and a power cut, disk
+//! usage is bounded, and openraft's storage test suite passes.
 //!
-//! In the kill and power-cut tests, a child process does the writing. The child is this same test binary, selected by environment
-//! variables. It writes to the real log store and prints each acknowledgement on its standard output.
+//! In the kill and power-cut tests, a child process does the writing. The child is this same test
+//! binary, selected by environment variables. It writes to the real log store and prints each
+//! acknowledgement on its standard output.
 
 #![expect(
     clippy::panic,

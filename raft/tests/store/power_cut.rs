@@ -7,9 +7,10 @@
 //!           +--loop device--> ext4 --mounted--> is any acknowledged entry missing?
 //! ```
 //!
-//! A kill cannot test this, because the kernel keeps the data that a killed process wrote. The same test must find data loss in a log that
-//! omits its fdatasync; otherwise it would prove nothing. The tests need root, `mkfs.ext4` and loop devices, and report that they are
-//! skipped without them.
+//! A kill cannot test this, because the kernel keeps the data that a killed process wrote. The same
+//! test must find data loss in a log that omits its fdatasync; otherwise it would prove nothing.
+//! The tests need root, `mkfs.ext4` and loop devices, and report that they are skipped without
+//! them.
 
 use crate::child::{Acknowledgements, Backend, WritingChild, find_data_loss};
 use std::path::{Path, PathBuf};
@@ -17,13 +18,23 @@ use std::process::Command;
 use tempfile::TempDir;
 
 const ROUNDS: u64 = 4;
-/// The size of the disk image. It is enough for a thousand entries (8 MB) and sled's rewrites of their pages. A larger disk would only take
-/// longer to copy.
+/// The size of the disk image. It is enough for a thousand entries (8 MB) and sled's rewrites of
+/// their pages. A larger disk would only take longer to copy.
 const DISK_SIZE: &str = "192M";
 
 fn run(program: &str, args: &[&str]) -> Result<(), String> {
-    let output = Command::new(program).args(args).output().map_err(|e| format!("{program}: {e}"))?;
-    if output.status.success() { Ok(()) } else { Err(format!("{program} {args:?}: {}", String::from_utf8_lossy(&output.stderr))) }
+    let output = Command::new(program)
+        .args(args)
+        .output()
+        .map_err(|e| format!("{program}: {e}"))?;
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!(
+            "{program} {args:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        ))
+    }
 }
 
 /// A disk image that is mounted through a loop device.
@@ -34,7 +45,15 @@ struct LoopMount {
 impl LoopMount {
     fn new(image: &Path, at: PathBuf) -> Result<Self, String> {
         std::fs::create_dir_all(&at).map_err(|e| e.to_string())?;
-        run("mount", &["-o", "loop", &image.to_string_lossy(), &at.to_string_lossy()])?;
+        run(
+            "mount",
+            &[
+                "-o",
+                "loop",
+                &image.to_string_lossy(),
+                &at.to_string_lossy(),
+            ],
+        )?;
         Ok(Self { at })
     }
 }
@@ -55,8 +74,12 @@ fn create_image(dir: &TempDir) -> Result<PathBuf, String> {
     Ok(image)
 }
 
-/// Writes about `entries` entries and cuts the power. Returns the acknowledgements, and a description of any data loss.
-fn write_and_cut_power(entries: u64, backend: Backend) -> Result<(Acknowledgements, Option<String>), String> {
+/// Writes about `entries` entries and cuts the power. Returns the acknowledgements, and a
+/// description of any data loss.
+fn write_and_cut_power(
+    entries: u64,
+    backend: Backend,
+) -> Result<(Acknowledgements, Option<String>), String> {
     let dir = tempfile::tempdir_in(crate::REAL_DISK).map_err(|e| e.to_string())?;
     let image = create_image(&dir)?;
     let after = dir.path().join("after.img");
@@ -65,12 +88,23 @@ fn write_and_cut_power(entries: u64, backend: Backend) -> Result<(Acknowledgemen
         let mut child = WritingChild::start(&mounted.at.join("data"), backend);
         child.wait_for_acks(entries);
         child.freeze();
-        run("cp", &["--sparse=always", &image.to_string_lossy(), &after.to_string_lossy()])?;
-        // Acknowledgements that the child printed before it was frozen are still in the pipe, and count too.
+        run(
+            "cp",
+            &[
+                "--sparse=always",
+                &image.to_string_lossy(),
+                &after.to_string_lossy(),
+            ],
+        )?;
+        // Acknowledgements that the child printed before it was frozen are still in the pipe, and
+        // count too.
         child.kill()
     };
     let mounted = LoopMount::new(&after, dir.path().join("after"))?;
-    Ok((acks, find_data_loss(&mounted.at.join("data"), backend, acks)))
+    Ok((
+        acks,
+        find_data_loss(&mounted.at.join("data"), backend, acks),
+    ))
 }
 
 /// Returns the reason why this host cannot run the test, if there is one.
@@ -108,8 +142,20 @@ fn power_cut_loses_acknowledged_entries_without_full_sync() {
         return;
     }
     for backend in [Backend::Flushed, Backend::AsVersion01] {
-        let lost = (0..ROUNDS).filter_map(|round| write_and_cut_power(200 + 300 * round, backend).expect("a disk").1).collect::<Vec<_>>();
-        println!("{backend:?}: {} of {ROUNDS} power cuts lost something: {lost:?}", lost.len());
-        assert!(!lost.is_empty(), "the power-cut test cannot fail, so it proves nothing");
+        let lost = (0..ROUNDS)
+            .filter_map(|round| {
+                write_and_cut_power(200 + 300 * round, backend)
+                    .expect("a disk")
+                    .1
+            })
+            .collect::<Vec<_>>();
+        println!(
+            "{backend:?}: {} of {ROUNDS} power cuts lost something: {lost:?}",
+            lost.len()
+        );
+        assert!(
+            !lost.is_empty(),
+            "the power-cut test cannot fail, so it proves nothing"
+        );
     }
 }

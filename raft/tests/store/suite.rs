@@ -29,13 +29,23 @@ impl StoreBuilder<Config, Log, Machine, TempDir> for Backend {
         let sled = SledDisk::open(&dir.path().join("log")).expect("an empty database");
         let disk: Arc<dyn Disk> = match self {
             Self::Sled => Arc::new(sled),
-            Self::Journal => Arc::new(JournaledDisk::open(sled, &dir.path().join("entries")).expect("a new journal")),
+            Self::Journal => Arc::new(
+                JournaledDisk::open(sled, &dir.path().join("entries")).expect("a new journal"),
+            ),
         };
-        let writer: Arc<dyn Writer> = Arc::new(WriterThread::start(disk.clone(), |e| panic!("the disk failed: {e}")).expect("a thread"));
+        let writer: Arc<dyn Writer> = Arc::new(
+            WriterThread::start(disk.clone(), |e| panic!("the disk failed: {e}"))
+                .expect("a thread"),
+        );
         let (log, name) = LogStore::open(disk, writer.clone()).expect("an empty log");
-        let files = SnapshotDir::open(&dir.path().join("snapshot"), |e| panic!("a snapshot failed: {e}")).expect("a directory");
-        let (snapshots, loaded) = Snapshots::open(Arc::new(files), writer, name).expect("no snapshot");
-        let machine = StateMachine::new(Replica::default(), snapshots, loaded).expect("no snapshot");
+        let files = SnapshotDir::open(&dir.path().join("snapshot"), |e| {
+            panic!("a snapshot failed: {e}")
+        })
+        .expect("a directory");
+        let (snapshots, loaded) =
+            Snapshots::open(Arc::new(files), writer, name).expect("no snapshot");
+        let machine =
+            StateMachine::new(Replica::default(), snapshots, loaded).expect("no snapshot");
         Ok((dir, log, machine))
     }
 }
@@ -51,5 +61,8 @@ fn openraft_suite_passes_on_the_journal() {
 }
 
 fn run_suite(backend: Backend) {
-    tokio::runtime::Runtime::new().expect("a runtime").block_on(Suite::test_all(backend)).expect("the suite");
+    tokio::runtime::Runtime::new()
+        .expect("a runtime")
+        .block_on(Suite::test_all(backend))
+        .expect("the suite");
 }

@@ -1,7 +1,8 @@
 //! True time, which no simulated node can read, and the two inaccurate clocks of a node.
 //!
-//! The boot clock drifts and is never set. Leases are measured with it. The wall clock has the same drift, and is occasionally stepped
-//! forwards or backwards. Log timestamps, deadlines and reports use it.
+//! The boot clock drifts and is never set. Leases are measured with it. The wall clock has the same
+//! drift, and is occasionally stepped forwards or backwards. Log timestamps, deadlines and reports
+//! use it.
 
 use labkeeper_model::Timestamp;
 use labkeeper_ownership::Moment;
@@ -35,7 +36,12 @@ impl SimTime {
 impl fmt::Display for SimTime {
     /// Formats the time as seconds with microseconds: `12.345678`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:>2}.{:06}", self.0 / 1_000_000_000, self.0 / 1_000 % 1_000_000)
+        write!(
+            f,
+            "{:>2}.{:06}",
+            self.0 / 1_000_000_000,
+            self.0 / 1_000 % 1_000_000
+        )
     }
 }
 
@@ -63,7 +69,11 @@ impl Clock {
     /// Creates a clock that runs fast by `drift_ppm` parts per million, or slow if it is negative.
     #[must_use]
     pub const fn new(boot_begin: u64, drift_ppm: i64) -> Self {
-        Self { boot_begin, rate: MILLION.saturating_add_signed(drift_ppm), step: 0 }
+        Self {
+            boot_begin,
+            rate: MILLION.saturating_add_signed(drift_ppm),
+            step: 0,
+        }
     }
 
     /// Returns the boot clock's value at true time `now`.
@@ -76,9 +86,14 @@ impl Clock {
     #[must_use]
     pub const fn true_time_of(&self, moment: Moment) -> SimTime {
         let elapsed = moment.0.saturating_sub(self.boot_begin) as u128;
-        // Use 128 bits and saturate, so that far-future moments stay in the far future. One minute already gives a product of 6e16.
+        // Use 128 bits and saturate, so that far-future moments stay in the far future. One minute
+        // already gives a product of 6e16.
         let at = (elapsed * MILLION as u128).div_ceil(self.rate as u128);
-        SimTime(if at > u64::MAX as u128 { u64::MAX } else { at as u64 })
+        SimTime(if at > u64::MAX as u128 {
+            u64::MAX
+        } else {
+            at as u64
+        })
     }
 
     /// Returns the wall clock's value at true time `now`.
@@ -93,7 +108,8 @@ impl Clock {
     }
 
     const fn elapsed(&self, now: SimTime) -> u64 {
-        // A run of 82 s is 8.2e10 ns. Multiplied by a rate of at most 1.1 million, this is far below 2^64.
+        // A run of 82 s is 8.2e10 ns. Multiplied by a rate of at most 1.1 million, this is far
+        // below 2^64.
         now.0 * self.rate / MILLION
     }
 }
@@ -110,10 +126,16 @@ mod tests {
                 let moment = Moment(7_000 + ns);
                 let at = clock.true_time_of(moment);
                 assert!(clock.boot(at) >= moment, "{drift} {ns}");
-                assert!(at.0 == 0 || clock.boot(SimTime(at.0 - 1)) < moment, "{drift} {ns}");
+                assert!(
+                    at.0 == 0 || clock.boot(SimTime(at.0 - 1)) < moment,
+                    "{drift} {ns}"
+                );
             }
         }
-        assert!(Clock::new(0, 100).true_time_of(Moment(1_000_000)) < Clock::new(0, -100).true_time_of(Moment(1_000_000)));
+        assert!(
+            Clock::new(0, 100).true_time_of(Moment(1_000_000))
+                < Clock::new(0, -100).true_time_of(Moment(1_000_000))
+        );
     }
 
     #[test]
@@ -121,6 +143,9 @@ mod tests {
         let mut clock = Clock::new(0, 0);
         let (boot, wall) = (clock.boot(SimTime::ms(5)), clock.wall(SimTime::ms(5)));
         clock.step_wall(-1_000);
-        assert_eq!((clock.boot(SimTime::ms(5)), clock.wall(SimTime::ms(5)).0), (boot, wall.0 - 1_000));
+        assert_eq!(
+            (clock.boot(SimTime::ms(5)), clock.wall(SimTime::ms(5)).0),
+            (boot, wall.0 - 1_000)
+        );
     }
 }

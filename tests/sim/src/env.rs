@@ -1,5 +1,5 @@
-//! The state that all parts of the simulation share: the time, the event queue, the random number generator, the trace and the observations
-//! for the invariants.
+//! The state that all parts of the simulation share: the time, the event queue, the random number
+//! generator, the trace and the observations for the invariants.
 
 use crate::clock::SimTime;
 use crate::config::SimConfig;
@@ -90,7 +90,16 @@ impl Counts {
 impl Env {
     pub(crate) fn new(config: SimConfig, rng: SimRng, trace: Trace) -> Self {
         let (now, queue) = (SimTime::default(), EventQueue::default());
-        Self { now, config, rng, observations: vec![], counts: Counts::default(), trace, queue, last_id: 0 }
+        Self {
+            now,
+            config,
+            rng,
+            observations: vec![],
+            counts: Counts::default(),
+            trace,
+            queue,
+            last_id: 0,
+        }
     }
 
     /// Schedules an event at the current time plus `after`.
@@ -115,7 +124,8 @@ impl Env {
         self.last_id
     }
 
-    /// Returns whether the run is outside the phase of random faults, message losses and long delays.
+    /// Returns whether the run is outside the phase of random faults, message losses and long
+    /// delays.
     #[must_use]
     pub fn is_stable(&self) -> bool {
         self.now < self.config.random_faults_from || self.now >= self.config.random_faults_until

@@ -3,24 +3,29 @@
 use crate::clock::SimTime;
 use crate::fault::FaultEvent;
 use labkeeper_machine::{LogCommand, Rejection, Reply};
-use labkeeper_model::{CommandId, Epoch, LogIndex, Name, Sample, SessionId, TagPath, Timestamp, Value};
+use labkeeper_model::{
+    CommandId, Epoch, LogIndex, Name, Sample, SessionId, TagPath, Timestamp, Value,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A scheduled event.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// An event for a node's process. It is queued while the process is frozen, and dropped if the process has exited.
+    /// An event for a node's process. It is queued while the process is frozen, and dropped if the
+    /// process has exited.
     Node(usize, Incarnation, NodeEvent),
     /// A node sends a proposal to the node that it believes is the leader.
     Propose(Proposal),
     /// A proposal arrives at the node that it was sent to.
     ProposalArrives(usize, Proposal),
-    /// The first pending entry of the leader's log can be committed, if the given term is still current.
+    /// The first pending entry of the leader's log can be committed, if the given term is still
+    /// current.
     Commit(u64),
     /// A request arrives at a device.
     RequestArrives(Box<DeviceRequest>),
-    /// The periodic tick of the consensus model: elections, leader announcements and catch-up of lagging replicas.
+    /// The periodic tick of the consensus model: elections, leader announcements and catch-up of
+    /// lagging replicas.
     Tick,
     /// A node runs its health checks.
     Health(usize),
@@ -54,7 +59,8 @@ pub enum NodeEvent {
     DeviceResponse(Box<DeviceRequest>, DeviceResponse),
     /// A device operation is due.
     RunDeviceOp(DeviceOp),
-    /// A client submits a command through this node. The numbers identify the client and the attempt.
+    /// A client submits a command through this node. The numbers identify the client and the
+    /// attempt.
     Submit(usize, u64, Arc<LogCommand>),
 }
 
@@ -86,7 +92,8 @@ pub struct Proposal {
 pub struct DeviceOp {
     pub segment: usize,
     pub epoch: Epoch,
-    /// Identifies the `OwnedSegment` that issued the operation. A segment that is taken over again gets a new instance.
+    /// Identifies the `OwnedSegment` that issued the operation. A segment that is taken over again
+    /// gets a new instance.
     pub instance: u64,
     pub device: usize,
     pub purpose: Purpose,
@@ -119,7 +126,8 @@ pub enum Purpose {
     Heartbeat,
 }
 
-/// A request to a device. Events hold it in a box, because they are moved often and it is by far their largest payload.
+/// A request to a device. Events hold it in a box, because they are moved often and it is by far
+/// their largest payload.
 #[derive(Clone, Debug)]
 pub struct DeviceRequest {
     /// The sending node.

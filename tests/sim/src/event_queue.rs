@@ -1,11 +1,13 @@
-//! The event queue, ordered by time. Events with the same time are delivered in the order in which they were scheduled.
+//! The event queue, ordered by time. Events with the same time are delivered in the order in which
+//! they were scheduled.
 
 use crate::clock::SimTime;
 use crate::event::Event;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// The scheduled events. Events stay in fixed slots, so the heap only moves small keys. The slots of delivered events are reused.
+/// The scheduled events. Events stay in fixed slots, so the heap only moves small keys. The slots
+/// of delivered events are reused.
 #[derive(Debug, Default)]
 pub(crate) struct EventQueue {
     /// For each event: its time, its sequence number and its slot.
@@ -52,10 +54,25 @@ mod tests {
             queue.schedule(SimTime(at), Event::Commit(term));
         }
         taken.push((queue.next_at(), queue.pop()));
-        // This event reuses the slot that was just freed. It must still come after the two earlier events with the same time.
+        // This event reuses the slot that was just freed. It must still come after the two earlier
+        // events with the same time.
         queue.schedule(SimTime(5), Event::Commit(4));
-        taken.extend(std::iter::from_fn(|| queue.next_at().map(|at| (Some(at), queue.pop()))));
-        let terms = taken.iter().map(|(at, event)| (at.map(|at| at.0), if let Some(Event::Commit(term)) = event { *term } else { 0 }));
-        assert_eq!(terms.collect::<Vec<_>>(), [(Some(3), 2), (Some(5), 1), (Some(5), 3), (Some(5), 4)]);
+        taken.extend(std::iter::from_fn(|| {
+            queue.next_at().map(|at| (Some(at), queue.pop()))
+        }));
+        let terms = taken.iter().map(|(at, event)| {
+            (
+                at.map(|at| at.0),
+                if let Some(Event::Commit(term)) = event {
+                    *term
+                } else {
+                    0
+                },
+            )
+        });
+        assert_eq!(
+            terms.collect::<Vec<_>>(),
+            [(Some(3), 2), (Some(5), 1), (Some(5), 3), (Some(5), 4)]
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Random fault injection: the kinds of faults, their durations and their repair. Faults may overlap. All are repaired before the final
-//! stable phase begins.
+//! Random fault injection: the kinds of faults, their durations and their repair. Faults may
+//! overlap. All are repaired before the final stable phase begins.
 
 use crate::clock::SimTime;
 use crate::env::Env;
@@ -68,7 +68,9 @@ impl World {
             }
             FaultEvent::BeginScenario(scenario) => self.begin_scenario(scenario),
             FaultEvent::BeginLastingFault => self.begin_lasting_fault(),
-            FaultEvent::EndOfLastingFault => self.env.observations.push(Observation::LastingFaultOver),
+            FaultEvent::EndOfLastingFault => {
+                self.env.observations.push(Observation::LastingFaultOver)
+            }
             FaultEvent::Flap(fault) => self.flap(fault),
             FaultEvent::Heal(active) => self.heal(active),
             FaultEvent::FaultsEnded => {
@@ -82,7 +84,9 @@ impl World {
         let at = self.env.now.after(after);
         let faults_until = self.env.config.random_faults_until;
         match fault {
-            FaultEvent::Heal(_) => self.env.at(at.min(SimTime(faults_until.0 - 1)), Event::Fault(fault)),
+            FaultEvent::Heal(_) => self
+                .env
+                .at(at.min(SimTime(faults_until.0 - 1)), Event::Fault(fault)),
             _ if at < faults_until => self.env.at(at, Event::Fault(fault)),
             _ => {}
         }
@@ -119,7 +123,8 @@ impl World {
             85..90 => self.drain_for_a_while(node),
             90..94 => {
                 let step_ns = self.env.rng.number(-60_000, 60_000) * 1_000_000;
-                self.env.log(|| format!("the wall clock of n{node} is stepped by {step_ns} ns"));
+                self.env
+                    .log(|| format!("the wall clock of n{node} is stepped by {step_ns} ns"));
                 self.nodes[node].clock.step_wall(step_ns);
             }
             94..96 if self.can_be_elected(node) => self.elect(node),
@@ -146,11 +151,16 @@ impl World {
         if self.env.rng.permille(300) {
             self.nodes[node].roll_back_disk(&mut self.env);
         }
-        let duration = if self.env.rng.permille(300) { self.env.rng.ms(20, 200) } else { self.env.rng.ms(200, 8_000) };
+        let duration = if self.env.rng.permille(300) {
+            self.env.rng.ms(20, 200)
+        } else {
+            self.env.rng.ms(200, 8_000)
+        };
         self.schedule_repair(ActiveFault::Dead(node), duration);
     }
 
-    /// Begins a planned stop. The process exits once it has released everything, or is killed when its restart is due.
+    /// Begins a planned stop. The process exits once it has released everything, or is killed when
+    /// its restart is due.
     fn stop(&mut self, node: usize) {
         let process = &mut self.nodes[node];
         if !process.is_running() || std::mem::replace(&mut process.process.is_stopping, true) {
@@ -167,13 +177,21 @@ impl World {
             return;
         }
         self.nodes[node].freeze(&mut self.env);
-        let duration = if self.env.rng.permille(400) { self.env.rng.ms(10, 200) } else { self.env.rng.ms(200, 6_000) };
+        let duration = if self.env.rng.permille(400) {
+            self.env.rng.ms(10, 200)
+        } else {
+            self.env.rng.ms(200, 6_000)
+        };
         self.schedule_repair(ActiveFault::Frozen(node), duration);
     }
 
     fn cut_network(&mut self, node: usize) {
         let all = 0..self.nodes.len();
-        let to_others = |index: usize| (0..self.nodes.len()).filter(move |other| *other != index).map(move |other| (index, other));
+        let to_others = |index: usize| {
+            (0..self.nodes.len())
+                .filter(move |other| *other != index)
+                .map(move |other| (index, other))
+        };
         let from_others = |index: usize| to_others(index).map(|(index, other)| (other, index));
         let links: Vec<(usize, usize)> = match self.env.rng.below(5) {
             0 | 1 => to_others(node).chain(from_others(node)).collect(),
@@ -181,10 +199,14 @@ impl World {
             3 => from_others(node).collect(),
             _ => {
                 let sides: Vec<bool> = all.clone().map(|_| self.env.rng.permille(500)).collect();
-                all.flat_map(to_others).filter(|(a, b)| sides[*a] != sides[*b]).collect()
+                all.flat_map(to_others)
+                    .filter(|(a, b)| sides[*a] != sides[*b])
+                    .collect()
             }
         };
-        links.iter().for_each(|(from, to)| self.network.cut(*from, *to, true));
+        links
+            .iter()
+            .for_each(|(from, to)| self.network.cut(*from, *to, true));
         let duration = self.env.rng.ms(100, 7_000);
         self.schedule_repair(ActiveFault::LinksCut(links), duration);
     }
@@ -202,7 +224,9 @@ impl World {
                 (0..self.nodes.len()).map(|node| (node, segment)).collect()
             }
         };
-        links.iter().for_each(|(node, segment)| self.field.cut(*node, *segment, true));
+        links
+            .iter()
+            .for_each(|(node, segment)| self.field.cut(*node, *segment, true));
         let duration = self.env.rng.ms(200, 9_000);
         self.schedule_repair(ActiveFault::FieldLinksCut(links), duration);
     }
@@ -214,8 +238,8 @@ impl World {
         self.schedule_repair(ActiveFault::DeviceOff(device), duration);
     }
 
-    /// Crashes the task of a random segment on this node. The supervisor's restart delay is modelled as the time until the node next checks
-    /// its assignments.
+    /// Crashes the task of a random segment on this node. The supervisor's restart delay is
+    /// modelled as the time until the node next checks its assignments.
     fn crash_segment(&mut self, node: usize) {
         let segment = self.env.rng.below(self.plant.segments.len());
         let node = &mut self.nodes[node];
@@ -233,7 +257,8 @@ impl World {
         self.schedule_repair(ActiveFault::Drained(node), duration);
     }
 
-    /// Changes the desired site configuration: rotates the home nodes, and sometimes removes a segment for a while.
+    /// Changes the desired site configuration: rotates the home nodes, and sometimes removes a
+    /// segment for a while.
     fn reconfigure_site(&mut self) {
         self.desired.home_shift = self.env.rng.below(self.nodes.len());
         if self.desired.removed_segment.is_none() && self.env.rng.permille(400) {
@@ -245,14 +270,17 @@ impl World {
     }
 
     fn update_desired_site(&mut self) {
-        self.desired.site = self.plant.reconfigured(self.desired.home_shift, self.desired.removed_segment);
+        self.desired.site = self
+            .plant
+            .reconfigured(self.desired.home_shift, self.desired.removed_segment);
     }
 
     /// Changes a tag's value at the device itself, as a user at its front panel would.
     fn change_value_locally(&mut self) {
         let device = self.env.rng.below(self.plant.devices.len());
         let tag = self.env.rng.pick(&self.plant.devices[device].tags).clone();
-        self.env.log(|| format!("{tag} of d{device} is changed at the device"));
+        self.env
+            .log(|| format!("{tag} of d{device} is changed at the device"));
         self.field.set_locally(device, &tag, Value::F64(0.5));
     }
 
@@ -264,9 +292,13 @@ impl World {
             }
             ActiveFault::Frozen(node) => self.nodes[node].unfreeze(&mut self.env),
             ActiveFault::LinksCut(links) => {
-                links.iter().for_each(|(from, to)| self.network.cut(*from, *to, false));
+                links
+                    .iter()
+                    .for_each(|(from, to)| self.network.cut(*from, *to, false));
             }
-            ActiveFault::FieldLinksCut(links) => links.iter().for_each(|(node, segment)| self.field.cut(*node, *segment, false)),
+            ActiveFault::FieldLinksCut(links) => links
+                .iter()
+                .for_each(|(node, segment)| self.field.cut(*node, *segment, false)),
             ActiveFault::DeviceOff(device) => self.field.switch(device, false),
             ActiveFault::LossyNetwork => self.network.loss_faults -= 1,
             ActiveFault::SlowDisks => self.log.slow_disks -= 1,

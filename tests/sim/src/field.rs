@@ -1,7 +1,9 @@
-//! The simulated devices and the links to them: which node reaches which segment, and how a device handles a request.
+//! The simulated devices and the links to them: which node reaches which segment, and how a device
+//! handles a request.
 //!
-//! A device with a fence refuses a claim that is older than its newest claim. It also refuses a write on a connection that claimed an older
-//! epoch. A device without a fence executes every request that reaches it.
+//! A device with a fence refuses a claim that is older than its newest claim. It also refuses a
+//! write on a connection that claimed an older epoch. A device without a fence executes every
+//! request that reaches it.
 
 use crate::clock::SimTime;
 use crate::event::{DeviceRequest, DeviceResponse, Purpose};
@@ -35,11 +37,18 @@ impl Field {
             segment: info.segment,
             has_fence: info.has_fence,
             newest_claim: Epoch(0),
-            values: info.tags.iter().map(|tag| (tag.clone(), Value::F64(crate::plant::SAFE))).collect(),
+            values: info
+                .tags
+                .iter()
+                .map(|tag| (tag.clone(), Value::F64(crate::plant::SAFE)))
+                .collect(),
             power_faults: 0,
         };
         let devices = plant.devices.iter().map(device).collect();
-        Self { devices, cuts: vec![vec![0; plant.segments.len()]; plant.nodes.len()] }
+        Self {
+            devices,
+            cuts: vec![vec![0; plant.segments.len()]; plant.nodes.len()],
+        }
     }
 
     /// Adds or removes one cut of the link from a node to a segment.
@@ -69,14 +78,20 @@ impl Field {
         let device = &mut self.devices[request.op.device];
         let epoch = request.op.epoch;
         match &request.op.purpose {
-            Purpose::Connect | Purpose::Poll | Purpose::Probe | Purpose::ReadOnlyPoll => DeviceResponse::Done,
+            Purpose::Connect | Purpose::Poll | Purpose::Probe | Purpose::ReadOnlyPoll => {
+                DeviceResponse::Done
+            }
             Purpose::Claim if epoch < device.newest_claim => DeviceResponse::Refused,
             Purpose::Claim => {
                 device.newest_claim = epoch;
                 DeviceResponse::Done
             }
-            Purpose::FirstReading | Purpose::JobReading(..) => DeviceResponse::Readings(device.readings(now)),
-            Purpose::JobWrite(_) | Purpose::Policy(..) | Purpose::GoSafe | Purpose::Heartbeat => device.write(request, epoch),
+            Purpose::FirstReading | Purpose::JobReading(..) => {
+                DeviceResponse::Readings(device.readings(now))
+            }
+            Purpose::JobWrite(_) | Purpose::Policy(..) | Purpose::GoSafe | Purpose::Heartbeat => {
+                device.write(request, epoch)
+            }
         }
     }
 }
@@ -95,13 +110,25 @@ impl Device {
     }
 
     fn readings(&self, now: SimTime) -> BTreeMap<Name, Sample> {
-        // In the product, the reader sets a sample's time. True time is good enough here, because no decision depends on it.
+        // In the product, the reader sets a sample's time. True time is good enough here, because
+        // no decision depends on it.
         let time = Timestamp(now.0.cast_signed());
-        let sample = |value: &Value| Sample { time, value: Some(value.clone()), quality: Quality::Good };
-        self.values.iter().map(|(tag, value)| (tag.clone(), sample(value))).collect()
+        let sample = |value: &Value| Sample {
+            time,
+            value: Some(value.clone()),
+            quality: Quality::Good,
+        };
+        self.values
+            .iter()
+            .map(|(tag, value)| (tag.clone(), sample(value)))
+            .collect()
     }
 }
 
 fn adjust_count(count: &mut u8, is_added: bool) {
-    *count = if is_added { count.saturating_add(1) } else { count.saturating_sub(1) };
+    *count = if is_added {
+        count.saturating_add(1)
+    } else {
+        count.saturating_sub(1)
+    };
 }

@@ -1,5 +1,6 @@
-//! Faults that leave a node running but unable to do part of its work (gray failures). Each run begins with one lasting fault of this kind,
-//! which the liveness invariant checks. Later, short ones overlap with all other faults.
+//! Faults that leave a node running but unable to do part of its work (gray failures). Each run
+//! begins with one lasting fault of this kind, which the liveness invariant checks. Later, short
+//! ones overlap with all other faults.
 
 use crate::clock::SimTime;
 use crate::event::Event;
@@ -61,7 +62,9 @@ impl HalfAlive {
         match self.kind {
             HalfAliveKind::Inbound => to == self.node,
             HalfAliveKind::Outbound => from == self.node,
-            HalfAliveKind::Pair(other) => (from, to) == (self.node, other) || (from, to) == (other, self.node),
+            HalfAliveKind::Pair(other) => {
+                (from, to) == (self.node, other) || (from, to) == (other, self.node)
+            }
             _ => false,
         }
     }
@@ -71,15 +74,28 @@ impl World {
     /// Begins the lasting fault. In half of the runs, it deliberately affects the leader.
     pub(crate) fn begin_lasting_fault(&mut self) {
         let random_node = self.env.rng.below(self.nodes.len());
-        let node = self.log.leader().0.filter(|_| self.env.rng.permille(500)).unwrap_or(random_node);
+        let node = self
+            .log
+            .leader()
+            .0
+            .filter(|_| self.env.rng.permille(500))
+            .unwrap_or(random_node);
         let until = self.env.config.random_faults_from;
         let fault = self.begin_half_alive(node, until.since(self.env.now));
         self.env.observations.push(Observation::LastingFault(fault));
-        self.env.at(SimTime(until.0 - 1), Event::Fault(FaultEvent::EndOfLastingFault));
+        self.env.at(
+            SimTime(until.0 - 1),
+            Event::Fault(FaultEvent::EndOfLastingFault),
+        );
     }
 
     pub(crate) fn begin_half_alive(&mut self, node: usize, duration: Duration) -> HalfAlive {
-        let fault = HalfAlive::draw(node, self.nodes.len(), self.env.config.level, &mut self.env.rng);
+        let fault = HalfAlive::draw(
+            node,
+            self.nodes.len(),
+            self.env.config.level,
+            &mut self.env.rng,
+        );
         self.env.counts.half_alive += 1;
         self.half_alive.push(fault);
         self.schedule_repair(ActiveFault::HalfAlive(fault), duration);
@@ -95,10 +111,18 @@ impl World {
 
     /// Takes a flapping link down once more, while its fault lasts.
     pub(crate) fn flap(&mut self, fault: HalfAlive) {
-        let (HalfAliveKind::Flapping(down, up), true) = (fault.kind, self.half_alive.contains(&fault)) else { return };
+        let (HalfAliveKind::Flapping(down, up), true) =
+            (fault.kind, self.half_alive.contains(&fault))
+        else {
+            return;
+        };
         let others = (0..self.nodes.len()).filter(|other| *other != fault.node);
-        let links: Vec<_> = others.flat_map(|other| [(fault.node, other), (other, fault.node)]).collect();
-        links.iter().for_each(|(from, to)| self.network.cut(*from, *to, true));
+        let links: Vec<_> = others
+            .flat_map(|other| [(fault.node, other), (other, fault.node)])
+            .collect();
+        links
+            .iter()
+            .for_each(|(from, to)| self.network.cut(*from, *to, true));
         self.schedule_repair(ActiveFault::LinksCut(links), down);
         self.schedule_fault_event(down + up, FaultEvent::Flap(fault));
     }
@@ -109,7 +133,9 @@ impl World {
     }
 
     pub(crate) fn is_flapping(&self, node: usize) -> bool {
-        self.half_alive.iter().any(|fault| fault.node == node && matches!(fault.kind, HalfAliveKind::Flapping(..)))
+        self.half_alive
+            .iter()
+            .any(|fault| fault.node == node && matches!(fault.kind, HalfAliveKind::Flapping(..)))
     }
 
     /// Returns whether no firewall blocks a call from one node to another.
@@ -119,8 +145,19 @@ impl World {
 
     /// Returns how long a sync takes on a node's disk, or `None` if it never completes.
     pub(crate) fn sync_time(&self, node: usize) -> Option<Duration> {
-        let slow = |fault: &HalfAlive| if let HalfAliveKind::SlowDisk(time) = fault.kind { Some(time) } else { None };
-        let slowest = self.half_alive.iter().filter(|fault| fault.node == node).filter_map(slow).max();
+        let slow = |fault: &HalfAlive| {
+            if let HalfAliveKind::SlowDisk(time) = fault.kind {
+                Some(time)
+            } else {
+                None
+            }
+        };
+        let slowest = self
+            .half_alive
+            .iter()
+            .filter(|fault| fault.node == node)
+            .filter_map(slow)
+            .max();
         (!self.has_fault(node, HalfAliveKind::HungDisk)).then(|| slowest.unwrap_or_default())
     }
 }

@@ -1,6 +1,7 @@
-//! Deterministic simulation of segment ownership. It runs the product's ownership logic, which does no I/O, on top of a model of the Raft
-//! log. The simulated world has several nodes with drifting clocks, a network that loses and delays messages, processes that crash and
-//! freeze, devices with requests in flight, and clients that submit setpoints. The seed determines everything.
+//! Deterministic simulation of segment ownership. It runs the product's ownership logic, which does
+//! no I/O, on top of a model of the Raft log. The simulated world has several nodes with drifting
+//! clocks, a network that loses and delays messages, processes that crash and freeze, devices with
+//! requests in flight, and clients that submit setpoints. The seed determines everything.
 //!
 //! ```text
 //!   seed --> config --> world: event queue --> nodes (the product's logic: lease, expiry, assignment, takeover, reach, job, health)
@@ -10,12 +11,13 @@
 //!                    observations --> invariants: one file each; the first violation ends the run
 //! ```
 //!
-//! The guarantees of consensus are assumed here and tested elsewhere: there is one log, and replicas that have applied the same entries
-//! have the same state. The simulation tests the guarantees that build on them: two nodes never control the same device, and no device
-//! stays uncontrolled.
+//! The guarantees of consensus are assumed here and tested elsewhere: there is one log, and
+//! replicas that have applied the same entries have the same state. The simulation tests the
+//! guarantees that build on them: two nodes never control the same device, and no device stays
+//! uncontrolled.
 //!
-//! The same seed gives the same trace, line for line, in any process. A [`mutation`] disables one rule of the product, to show that the
-//! invariants detect it.
+//! The same seed gives the same trace, line for line, in any process. A [`mutation`] disables one
+//! rule of the product, to show that the invariants detect it.
 
 mod client;
 pub mod clock;
@@ -92,7 +94,11 @@ pub struct Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} broken at {}: {}", self.invariant, self.at, self.detail)
+        write!(
+            f,
+            "{} broken at {}: {}",
+            self.invariant, self.at, self.detail
+        )
     }
 }
 
@@ -101,7 +107,9 @@ impl fmt::Display for Violation {
 pub fn simulate(seed: u64, options: RunOptions) -> RunResult {
     let mut world = World::new(seed, options, Trace::new(options.is_traced));
     let mut invariants = invariants::all();
-    invariants.retain(|invariant| options.invariants.is_empty() || options.invariants.contains(&invariant.name()));
+    invariants.retain(|invariant| {
+        options.invariants.is_empty() || options.invariants.contains(&invariant.name())
+    });
     if options.scenario.is_some() || options.is_fast {
         invariants.retain(|invariant| !crate::invariants::RECOVERY.contains(&invariant.name()));
     }
@@ -118,7 +126,11 @@ pub fn simulate(seed: u64, options: RunOptions) -> RunResult {
     if let Some(violation) = &violation {
         world.env.log(|| violation);
     }
-    RunResult { violation, counts: world.env.counts, trace: world.env.trace().lines().to_vec() }
+    RunResult {
+        violation,
+        counts: world.env.counts,
+        trace: world.env.trace().lines().to_vec(),
+    }
 }
 
 /// Passes the pending observations to the invariants, and returns the first violation.
@@ -128,7 +140,11 @@ fn check_invariants(world: &mut World, invariants: &mut [Box<dyn Invariant>]) ->
     for observation in &observations {
         for invariant in invariants.iter_mut() {
             if let Err(detail) = invariant.observe(observation, world) {
-                return Some(Violation { invariant: invariant.name(), detail, at: world.env.now });
+                return Some(Violation {
+                    invariant: invariant.name(),
+                    detail,
+                    at: world.env.now,
+                });
             }
         }
         update_counts(world, observation);
@@ -143,13 +159,25 @@ fn update_counts(world: &mut World, observation: &Observation) {
     let reference = world.log.reference();
     match observation {
         Observation::Committed => {
-            let Some(LogCommand::ReportCommands { reports, .. }) = world.log.newest().map(|entry| &*entry.proposed) else { return };
-            let epoch = |id| reference.command(id).map(|record| reference.ownership(record.tag.segment()).epoch);
-            let stale = reports.iter().filter(|report| epoch(&report.id).is_some_and(|epoch| epoch != report.epoch));
+            let Some(LogCommand::ReportCommands { reports, .. }) =
+                world.log.newest().map(|entry| &*entry.proposed)
+            else {
+                return;
+            };
+            let epoch = |id| {
+                reference
+                    .command(id)
+                    .map(|record| reference.ownership(record.tag.segment()).epoch)
+            };
+            let stale = reports
+                .iter()
+                .filter(|report| epoch(&report.id).is_some_and(|epoch| epoch != report.epoch));
             world.env.counts.stale_reports += stale.count() as u64;
         }
         Observation::End => {
-            let takeovers = reference.takeovers().filter(|takeover| takeover.from.is_some_and(|from| from != takeover.to));
+            let takeovers = reference
+                .takeovers()
+                .filter(|takeover| takeover.from.is_some_and(|from| from != takeover.to));
             world.env.counts.takeovers += takeovers.count() as u64;
         }
         _ => {}

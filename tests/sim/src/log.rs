@@ -1,5 +1,6 @@
-//! A model of the replicated log that behaves like Raft without running it. One leader at a time orders the proposals. An entry is
-//! committed once a majority has it. When the leader changes, only some of the uncommitted entries survive.
+//! A model of the replicated log that behaves like Raft without running it. One leader at a time
+//! orders the proposals. An entry is committed once a majority has it. When the leader changes,
+//! only some of the uncommitted entries survive.
 //!
 //! ```text
 //!   proposal --> leader's log (timestamp from its wall clock) --> committed, in order, while the leader has a majority
@@ -8,10 +9,12 @@
 //!                         the rest is lost
 //! ```
 //!
-//! A proposal without a response may therefore be lost, or may be committed much later. The proposer cannot distinguish these cases. A
-//! deposed leader that has not learned of the new term still accepts proposals, but they are never committed.
+//! A proposal without a response may therefore be lost, or may be committed much later. The
+//! proposer cannot distinguish these cases. A deposed leader that has not learned of the new term
+//! still accepts proposals, but they are never committed.
 //!
-//! The reference state machine applies each entry at the moment of its commit. The invariants inspect it; the nodes cannot.
+//! The reference state machine applies each entry at the moment of its commit. The invariants
+//! inspect it; the nodes cannot.
 
 use crate::clock::SimTime;
 use crate::config::SimConfig;
@@ -66,7 +69,8 @@ pub struct Log {
     leader: Option<usize>,
     /// The number of active slow-disk faults. While it is not zero, commits are slow.
     pub slow_disks: u8,
-    /// The number of active slow-link faults. While it is not zero, a site configuration takes seconds to reach a majority.
+    /// The number of active slow-link faults. While it is not zero, a site configuration takes
+    /// seconds to reach a majority.
     pub slow_links: u8,
     reference: Machine,
 }
@@ -76,7 +80,16 @@ impl Log {
     #[must_use]
     pub fn new(initial: Machine) -> Self {
         let first = initial.applied() + 1;
-        Self { first, entries: vec![], pending: VecDeque::new(), term: 0, leader: None, slow_disks: 0, slow_links: 0, reference: initial }
+        Self {
+            first,
+            entries: vec![],
+            pending: VecDeque::new(),
+            term: 0,
+            leader: None,
+            slow_disks: 0,
+            slow_links: 0,
+            reference: initial,
+        }
     }
 
     /// Returns the reference state machine, which has applied every committed entry.
@@ -103,12 +116,36 @@ impl Log {
         (self.leader, self.term)
     }
 
-    /// Appends a proposal to the leader's log. Returns the time of its commit if no other entry is pending.
-    pub fn append(&mut self, proposal: Proposal, time: Timestamp, now: SimTime, is_stable: bool, rng: &mut SimRng) -> Option<SimTime> {
-        let is_large = !is_stable && self.slow_links > 0 && matches!(proposal.command.operation(), Some(Operation::ApplySite { .. }));
-        let latency = if is_large { rng.ms(500, 6_000) } else { self.disk_latency(is_stable, rng) };
-        let ready = now.after(latency).max(self.pending.back().map_or(now, |last| last.ready));
-        self.pending.push_back(PendingEntry { proposal, time, ready, replicated_to: 0 });
+    /// Appends a proposal to the leader's log. Returns the time of its commit if no other entry is
+    /// pending.
+    pub fn append(
+        &mut self,
+        proposal: Proposal,
+        time: Timestamp,
+        now: SimTime,
+        is_stable: bool,
+        rng: &mut SimRng,
+    ) -> Option<SimTime> {
+        let is_large = !is_stable
+            && self.slow_links > 0
+            && matches!(
+                proposal.command.operation(),
+                Some(Operation::ApplySite { .. })
+            );
+        let latency = if is_large {
+            rng.ms(500, 6_000)
+        } else {
+            self.disk_latency(is_stable, rng)
+        };
+        let ready = now
+            .after(latency)
+            .max(self.pending.back().map_or(now, |last| last.ready));
+        self.pending.push_back(PendingEntry {
+            proposal,
+            time,
+            ready,
+            replicated_to: 0,
+        });
         (self.pending.len() == 1).then_some(ready)
     }
 
@@ -125,12 +162,41 @@ impl Log {
     /// Commits the first pending entry, and returns when the next one is due.
     pub fn commit(&mut self, now: SimTime, config: &SimConfig) -> Option<SimTime> {
         let PendingEntry { proposal, time, .. } = self.pending.pop_front()?;
-        let stamp = EntryStamp { index: self.reference.applied() + 1, time, term: 1 };
-        let mutated = |mutation| Arc::new(mutate_command(mutation, LogCommand::clone(&proposal.command), &self.reference, stamp.index));
-        let command = config.mutation.map_or_else(|| Arc::clone(&proposal.command), mutated);
+        let stamp = EntryStamp {
+            index: self.reference.applied() + 1,
+            time,
+            term: 1,
+        };
+        let mutated = |mutation| {
+            Arc::new(mutate_command(
+                mutation,
+                LogCommand::clone(&proposal.command),
+                &self.reference,
+                stamp.index,
+            ))
+        };
+        let command = config
+            .mutation
+            .map_or_else(|| Arc::clone(&proposal.command), mutated);
         let applied = self.reference.apply(stamp, LogCommand::clone(&command));
-        let Proposal { from, incarnation, proposal_id, sent, command: proposed } = proposal;
-        self.entries.push(LogEntry { stamp, proposed, command, committed: now, from, incarnation, proposal_id, sent, applied });
+        let Proposal {
+            from,
+            incarnation,
+            proposal_id,
+            sent,
+            command: proposed,
+        } = proposal;
+        self.entries.push(LogEntry {
+            stamp,
+            proposed,
+            command,
+            committed: now,
+            from,
+            incarnation,
+            proposal_id,
+            sent,
+            applied,
+        });
         self.next_due(now)
     }
 
@@ -142,12 +208,19 @@ impl Log {
 
     /// Marks all pending entries as replicated to the nodes in the bit mask `to`.
     pub fn replicate(&mut self, to: u64) {
-        self.pending.iter_mut().for_each(|pending| pending.replicated_to |= to);
+        self.pending
+            .iter_mut()
+            .for_each(|pending| pending.replicated_to |= to);
     }
 
-    /// Starts a new term with `leader`. A random prefix of the pending entries that reached it survives.
+    /// Starts a new term with `leader`. A random prefix of the pending entries that reached it
+    /// survives.
     pub fn elect(&mut self, leader: usize, rng: &mut SimRng) {
-        let reached = self.pending.iter().take_while(|pending| pending.replicated_to & (1 << leader) != 0).count();
+        let reached = self
+            .pending
+            .iter()
+            .take_while(|pending| pending.replicated_to & (1 << leader) != 0)
+            .count();
         self.pending.truncate(rng.below(reached + 1));
         self.term += 1;
         self.leader = Some(leader);

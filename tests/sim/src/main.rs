@@ -1,6 +1,10 @@
 //! Simulates one seed and prints its trace: `labkeeper-sim SEED [MUTATION] [SCENARIO] [Fast]`.
 
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line program that prints its result")]
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a command-line program that prints its result"
+)]
 
 use labkeeper_sim::mutation::Mutation;
 use labkeeper_sim::scenario::Scenario;
@@ -13,14 +17,34 @@ fn main() -> ExitCode {
     let mutation = args.iter().find_map(|name| Mutation::parse(name));
     let scenario = args.iter().find_map(|name| Scenario::parse(name));
     let is_fast = args.iter().any(|name| name == "Fast");
-    let recognized = 1 + usize::from(mutation.is_some()) + usize::from(scenario.is_some()) + usize::from(is_fast);
+    let recognized = 1
+        + usize::from(mutation.is_some())
+        + usize::from(scenario.is_some())
+        + usize::from(is_fast);
     let Some(seed) = seed.filter(|_| args.len() == recognized) else {
         eprintln!("usage: labkeeper-sim SEED [MUTATION] [SCENARIO] [Fast]");
-        eprintln!("MUTATION is one of {:?}, and SCENARIO is one of {:?}", Mutation::ALL, Scenario::ALL);
+        eprintln!(
+            "MUTATION is one of {:?}, and SCENARIO is one of {:?}",
+            Mutation::ALL,
+            Scenario::ALL
+        );
         return ExitCode::from(2);
     };
-    let outcome = simulate(seed, RunOptions { mutation, scenario, is_fast, is_traced: true, ..RunOptions::default() });
+    let outcome = simulate(
+        seed,
+        RunOptions {
+            mutation,
+            scenario,
+            is_fast,
+            is_traced: true,
+            ..RunOptions::default()
+        },
+    );
     outcome.trace.iter().for_each(|line| println!("{line}"));
     println!("{:?}", outcome.counts);
-    if outcome.violation.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+    if outcome.violation.is_some() {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    }
 }

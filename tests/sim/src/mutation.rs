@@ -1,9 +1,10 @@
-//! Mutations: deliberate bugs that each disable one rule of the ownership protocol. The tests use them to show that the invariants detect
-//! such bugs.
+//! Mutations: deliberate bugs that each disable one rule of the ownership protocol. The tests use
+//! them to show that the invariants detect such bugs.
 //!
-//! The product's code is never changed. Mutations are applied in wrappers: [`crate::lease`] wraps the holder's lease, [`crate::timers`]
-//! wraps the leader's timers, and [`mutate_command`] wraps the state machine. Others change the lease terms in
-//! [`crate::config::SimConfig`], or the simulated node's own code.
+//! The product's code is never changed. Mutations are applied in wrappers: [`crate::lease`] wraps
+//! the holder's lease, [`crate::timers`] wraps the leader's timers, and [`mutate_command`] wraps
+//! the state machine. Others change the lease terms in [`crate::config::SimConfig`], or the
+//! simulated node's own code.
 
 use labkeeper_machine::{LogCommand, Machine, Operation};
 use labkeeper_model::CommandId;
@@ -15,7 +16,8 @@ pub enum Mutation {
     CountFromAck,
     /// An expiry ends the session even if a newer renewal was committed.
     NoCompareAndSet,
-    /// A follower does not restart its timers when it applies a renewal, and uses them when it is elected again.
+    /// A follower does not restart its timers when it applies a renewal, and uses them when it is
+    /// elected again.
     KeepTimers,
     /// A new leader restarts every timer with its full duration.
     RestartTimers,
@@ -81,22 +83,41 @@ impl Mutation {
     /// Returns the mutation with the given variant name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|mutation| format!("{mutation:?}") == name)
+        Self::ALL
+            .into_iter()
+            .find(|mutation| format!("{mutation:?}") == name)
     }
 }
 
-/// Rewrites a command so that the state machine behaves as if the rule were disabled. This happens once, at commit, so all replicas apply
-/// the same command.
+/// Rewrites a command so that the state machine behaves as if the rule were disabled. This happens
+/// once, at commit, so all replicas apply the same command.
 #[must_use]
-pub fn mutate_command(mutation: Mutation, command: LogCommand, machine: &Machine, unique: u64) -> LogCommand {
+pub fn mutate_command(
+    mutation: Mutation,
+    command: LogCommand,
+    machine: &Machine,
+    unique: u64,
+) -> LogCommand {
     match (mutation, command) {
         (Mutation::NoCompareAndSet, LogCommand::ExpireSession { node, session, seq }) => {
             let newest = machine.session(node).map_or(seq, |current| current.seq);
-            LogCommand::ExpireSession { node, session, seq: newest }
+            LogCommand::ExpireSession {
+                node,
+                session,
+                seq: newest,
+            }
         }
-        (Mutation::AcceptStaleEpoch, LogCommand::ReportCommands { mut node, mut reports }) => {
+        (
+            Mutation::AcceptStaleEpoch,
+            LogCommand::ReportCommands {
+                mut node,
+                mut reports,
+            },
+        ) => {
             for report in &mut reports {
-                let Some(record) = machine.command(&report.id) else { continue };
+                let Some(record) = machine.command(&report.id) else {
+                    continue;
+                };
                 let ownership = machine.ownership(record.tag.segment());
                 report.epoch = ownership.epoch;
                 node = ownership.owner.unwrap_or(node);

@@ -9,7 +9,8 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct Network {
     cuts: Vec<Vec<u8>>,
-    /// The number of active lossy-network faults. While it is not zero, far more messages are lost or delayed.
+    /// The number of active lossy-network faults. While it is not zero, far more messages are lost
+    /// or delayed.
     pub loss_faults: u8,
 }
 
@@ -17,13 +18,20 @@ impl Network {
     /// Creates a fully connected network of `nodes` nodes.
     #[must_use]
     pub fn new(nodes: usize) -> Self {
-        Self { cuts: vec![vec![0; nodes]; nodes], loss_faults: 0 }
+        Self {
+            cuts: vec![vec![0; nodes]; nodes],
+            loss_faults: 0,
+        }
     }
 
     /// Adds or removes one cut of a link, in one direction.
     pub fn cut(&mut self, from: usize, to: usize, is_cut: bool) {
         let cuts = &mut self.cuts[from][to];
-        *cuts = if is_cut { cuts.saturating_add(1) } else { cuts.saturating_sub(1) };
+        *cuts = if is_cut {
+            cuts.saturating_add(1)
+        } else {
+            cuts.saturating_sub(1)
+        };
     }
 
     /// Returns whether messages pass from one node to another. A node can always reach itself.
@@ -38,9 +46,16 @@ impl Network {
         self.passes(a, b) && self.passes(b, a)
     }
 
-    /// Returns a random delay for a message, or `None` if it is lost. Most messages take up to 3 ms. During random faults, at least one in
-    /// twenty is delayed further, sometimes beyond the sender's timeout.
-    pub fn delay(&self, from: usize, to: usize, is_stable: bool, rng: &mut SimRng) -> Option<Duration> {
+    /// Returns a random delay for a message, or `None` if it is lost. Most messages take up to
+    /// 3 ms. During random faults, at least one in twenty is delayed further, sometimes beyond the
+    /// sender's timeout.
+    pub fn delay(
+        &self,
+        from: usize,
+        to: usize,
+        is_stable: bool,
+        rng: &mut SimRng,
+    ) -> Option<Duration> {
         if !self.passes(from, to) {
             return None;
         }

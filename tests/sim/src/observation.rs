@@ -1,4 +1,5 @@
-//! The observations that the invariants check. They record the actual events of a run, which no simulated node can see.
+//! The observations that the invariants check. They record the actual events of a run, which no
+//! simulated node can see.
 
 use crate::clock::SimTime;
 use crate::event::Incarnation;
@@ -16,9 +17,18 @@ pub enum Observation {
     /// A node started to believe that it may control a segment.
     TookControl { node: usize, segment: usize },
     /// A node checked its lease and found that it may write.
-    LeaseChecked { node: usize, segment: usize, session: SessionId },
+    LeaseChecked {
+        node: usize,
+        segment: usize,
+        session: SessionId,
+    },
     /// A node read all tags of a device for the first time under an epoch.
-    FirstReading { device: usize, node: usize, incarnation: Incarnation, epoch: Epoch },
+    FirstReading {
+        device: usize,
+        node: usize,
+        incarnation: Incarnation,
+        epoch: Epoch,
+    },
     /// A device's fence accepted an epoch.
     FenceClaimed { device: usize, epoch: Epoch },
     /// A node connected to a device that it does not control.

@@ -4,7 +4,8 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt as _, SeedableRng as _};
 use std::time::Duration;
 
-/// A seeded random number generator. It uses a named algorithm, so that a seed gives the same numbers with another version of the library.
+/// A seeded random number generator. It uses a named algorithm, so that a seed gives the same
+/// numbers with another version of the library.
 #[derive(Clone, Debug)]
 pub struct SimRng(Xoshiro256PlusPlus);
 

@@ -40,7 +40,9 @@ pub fn run(seeds: Range<u64>, options: RunOptions, failures_max: usize) -> Summa
                     if let Ok(mut summary) = summary.lock() {
                         summary.runs += 1;
                         summary.counts.add(&counts);
-                        summary.failed.extend(violation.map(|violation| (seed, violation)));
+                        summary
+                            .failed
+                            .extend(violation.map(|violation| (seed, violation)));
                     }
                 }
             });
@@ -52,32 +54,64 @@ pub fn run(seeds: Range<u64>, options: RunOptions, failures_max: usize) -> Summa
 }
 
 fn is_below_failure_limit(summary: &Mutex<Summary>, failures_max: usize) -> bool {
-    summary.lock().is_ok_and(|summary| summary.failed.len() < failures_max)
+    summary
+        .lock()
+        .is_ok_and(|summary| summary.failed.len() < failures_max)
 }
 
-/// Simulates a seed and reports a panic as a violation. The state machine checks its own invariants with debug assertions.
+/// Simulates a seed and reports a panic as a violation. The state machine checks its own invariants
+/// with debug assertions.
 fn simulate_catching_panic(seed: u64, options: RunOptions) -> (Option<Violation>, Counts) {
     match catch_unwind(AssertUnwindSafe(|| simulate(seed, options))) {
         Ok(outcome) => (outcome.violation, outcome.counts),
         Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned().or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
+            let text = panic
+                .downcast_ref::<String>()
+                .cloned()
+                .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
             let detail = text.unwrap_or_else(|| "no panic message".into());
-            (Some(Violation { invariant: "panic", detail, at: crate::clock::SimTime::default() }), Counts::default())
+            (
+                Some(Violation {
+                    invariant: "panic",
+                    detail,
+                    at: crate::clock::SimTime::default(),
+                }),
+                Counts::default(),
+            )
         }
     }
 }
 
-/// Describes a failed seed: the violation, the command that reproduces it, and the end of its trace.
+/// Describes a failed seed: the violation, the command that reproduces it, and the end of its
+/// trace.
 #[must_use]
 pub fn explain(seed: u64, options: RunOptions, violation: &Violation) -> String {
-    let mutation_arg = options.mutation.map_or(String::new(), |mutation| format!(" {mutation:?}"));
-    let scenario_arg = options.scenario.map_or(String::new(), |scenario| format!(" {scenario:?}"));
+    let mutation_arg = options
+        .mutation
+        .map_or(String::new(), |mutation| format!(" {mutation:?}"));
+    let scenario_arg = options
+        .scenario
+        .map_or(String::new(), |scenario| format!(" {scenario:?}"));
     let fast_arg = if options.is_fast { " Fast" } else { "" };
-    let command = format!("cargo run -p labkeeper-sim -- {seed}{mutation_arg}{scenario_arg}{fast_arg}");
+    let command =
+        format!("cargo run -p labkeeper-sim -- {seed}{mutation_arg}{scenario_arg}{fast_arg}");
     let mut text = format!("seed {seed}: {violation}\nto reproduce: {command}\n");
-    let traced = || simulate(seed, RunOptions { is_traced: true, ..options });
-    let trace = catch_unwind(AssertUnwindSafe(traced)).map(|outcome| outcome.trace).unwrap_or_default();
-    for line in trace.iter().skip(trace.len().saturating_sub(TRACE_TAIL_LINES)) {
+    let traced = || {
+        simulate(
+            seed,
+            RunOptions {
+                is_traced: true,
+                ..options
+            },
+        )
+    };
+    let trace = catch_unwind(AssertUnwindSafe(traced))
+        .map(|outcome| outcome.trace)
+        .unwrap_or_default();
+    for line in trace
+        .iter()
+        .skip(trace.len().saturating_sub(TRACE_TAIL_LINES))
+    {
         // Writing into a String cannot fail.
         let _ = writeln!(text, "  {line}");
     }

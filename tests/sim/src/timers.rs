@@ -1,9 +1,10 @@
 //! Wraps the product's session expiry timers, so that a mutation can disable one of their rules.
 //!
-//! - [`Mutation::KeepTimers`] is the naive implementation. It has one deadline for each node, extends it whenever a renewal is applied
-//!   while leading, and checks it whenever leading.
+//! - [`Mutation::KeepTimers`] is the naive implementation. It has one deadline for each node,
+//!   extends it whenever a renewal is applied while leading, and checks it whenever leading.
 //! - [`Mutation::RestartTimers`] discards the timers at each change of leadership.
-//! - [`Mutation::NoGracePeriod`] hides elections from the timers. They act as if the node always led, and are ignored while it does not.
+//! - [`Mutation::NoGracePeriod`] hides elections from the timers. They act as if the node always
+//!   led, and are ignored while it does not.
 
 use crate::mutation::Mutation;
 use labkeeper_machine::Session;
@@ -35,7 +36,12 @@ impl ExpiryTimers {
         let is_ignored = mutation == Some(Mutation::NoGracePeriod);
         let mut expiry = Expiry::new();
         expiry.handle_leadership(is_ignored, 0, Moment(0));
-        Self { expiry, naive: is_naive.then(NaiveTimers::default), mutation, is_ignored }
+        Self {
+            expiry,
+            naive: is_naive.then(NaiveTimers::default),
+            mutation,
+            is_ignored,
+        }
     }
 
     pub(crate) fn handle_leadership(&mut self, leading: bool, term: u64, now: Moment) {
@@ -52,11 +58,18 @@ impl ExpiryTimers {
         }
     }
 
-    /// Updates the timers from the replica's sessions. `renewed` lists the nodes whose sessions were opened or renewed by the entries just
-    /// applied.
-    pub(crate) fn handle_view(&mut self, sessions: &BTreeMap<NodeId, Session>, renewed: &[NodeId], now: Moment) {
+    /// Updates the timers from the replica's sessions. `renewed` lists the nodes whose sessions
+    /// were opened or renewed by the entries just applied.
+    pub(crate) fn handle_view(
+        &mut self,
+        sessions: &BTreeMap<NodeId, Session>,
+        renewed: &[NodeId],
+        now: Moment,
+    ) {
         match &mut self.naive {
-            None => self.expiry.handle_sessions(sessions.iter().map(|(node, session)| (*node, session)), now),
+            None => self
+                .expiry
+                .handle_sessions(sessions.iter().map(|(node, session)| (*node, session)), now),
             Some(naive) => naive.handle_view(sessions, renewed, now),
         }
     }
@@ -65,7 +78,12 @@ impl ExpiryTimers {
         match &self.naive {
             None if self.is_ignored => None,
             None => self.expiry.poll_timeout().map(|due| due.0),
-            Some(naive) => naive.due.values().min().copied().filter(|_| naive.is_leading),
+            Some(naive) => naive
+                .due
+                .values()
+                .min()
+                .copied()
+                .filter(|_| naive.is_leading),
         }
     }
 
@@ -79,7 +97,12 @@ impl ExpiryTimers {
 }
 
 impl NaiveTimers {
-    fn handle_view(&mut self, sessions: &BTreeMap<NodeId, Session>, renewed: &[NodeId], now: Moment) {
+    fn handle_view(
+        &mut self,
+        sessions: &BTreeMap<NodeId, Session>,
+        renewed: &[NodeId],
+        now: Moment,
+    ) {
         if !self.is_leading {
             return;
         }
@@ -95,10 +118,18 @@ impl NaiveTimers {
 
     fn handle_timeout(&mut self, now: Moment) -> Vec<Expire> {
         let mut expired = Vec::new();
-        for (node, due) in self.due.iter_mut().filter(|(_, due)| self.is_leading && now >= **due) {
+        for (node, due) in self
+            .due
+            .iter_mut()
+            .filter(|(_, due)| self.is_leading && now >= **due)
+        {
             *due = now.saturating_add(EXPIRE_RETRY_DELAY);
             let session = self.sessions.get(node).filter(|session| session.alive);
-            expired.extend(session.map(|session| Expire { node: *node, session: session.id, seq: session.seq }));
+            expired.extend(session.map(|session| Expire {
+                node: *node,
+                session: session.id,
+                seq: session.seq,
+            }));
         }
         expired
     }

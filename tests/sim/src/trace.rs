@@ -1,5 +1,5 @@
-//! The trace of a run, as text lines stamped with the true time. Tracing costs nothing while it is disabled. A failed seed is simulated
-//! again with tracing enabled.
+//! The trace of a run, as text lines stamped with the true time. Tracing costs nothing while it is
+//! disabled. A failed seed is simulated again with tracing enabled.
 
 use crate::clock::SimTime;
 use std::fmt::Display;

@@ -1,10 +1,12 @@
-//! Records which faults were injected into which node, and when. Checkers use this to decide whether a fault explains an unknown outcome.
+//! Records which faults were injected into which node, and when. Checkers use this to decide
+//! whether a fault explains an unknown outcome.
 //!
 //! ```text
 //!   Freeze(Owner("cryo")) ---- Wait(3 s) ---- Unfreeze
 //!   |<--------- lab-a was faulty ---------->|
 //! ```
-//! This module has no access to clusters or clocks. The caller passes in times, in Unix nanoseconds.
+//! This module has no access to clusters or clocks. The caller passes in times, in Unix
+//! nanoseconds.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -22,7 +24,8 @@ pub enum FaultKind {
     Removed,
     /// The node's process is suspended.
     Frozen,
-    /// Some of the node's links to other nodes are cut, firewalled or flapping, or all of them are slow.
+    /// Some of the node's links to other nodes are cut, firewalled or flapping, or all of them are
+    /// slow.
     Cut,
     /// The node's disk hangs or is very slow.
     Disk,
@@ -70,7 +73,14 @@ pub struct Faults(Vec<Fault>);
 impl Faults {
     /// Records the start of a fault.
     pub fn begin(&mut self, node: &str, kind: FaultKind, now_ns: i64) -> &mut Fault {
-        self.0.push(Fault { node: node.to_owned(), kind, was_leader: false, peer: None, from_ns: now_ns, until_ns: None });
+        self.0.push(Fault {
+            node: node.to_owned(),
+            kind,
+            was_leader: false,
+            peer: None,
+            from_ns: now_ns,
+            until_ns: None,
+        });
         self.0.last_mut().expect("a fault was just added")
     }
 
@@ -82,8 +92,14 @@ impl Faults {
     }
 
     /// Returns the faults of `node` that overlap `span`.
-    pub fn of_node<'a>(&'a self, node: &'a str, span: RangeInclusive<i64>) -> impl Iterator<Item = &'a Fault> {
-        self.0.iter().filter(move |fault| fault.node == node && fault.overlaps(&span))
+    pub fn of_node<'a>(
+        &'a self,
+        node: &'a str,
+        span: RangeInclusive<i64>,
+    ) -> impl Iterator<Item = &'a Fault> {
+        self.0
+            .iter()
+            .filter(move |fault| fault.node == node && fault.overlaps(&span))
     }
 
     /// Returns the faults that overlap `span`.
@@ -91,25 +107,44 @@ impl Faults {
         self.0.iter().filter(move |fault| fault.overlaps(&span))
     }
 
-    /// Returns whether a leader was cut off or stalled during `span`. Such a leader prevents an election until it steps down, which can
-    /// take longer than any owner's lease.
+    /// Returns whether a leader was cut off or stalled during `span`. Such a leader prevents an
+    /// election until it steps down, which can take longer than any owner's lease.
     #[must_use]
     pub fn impaired_leader(&self, span: RangeInclusive<i64>) -> bool {
         self.during(span).any(|fault| {
-            fault.was_leader && matches!(fault.kind, FaultKind::Cut | FaultKind::Disk | FaultKind::NotApplying | FaultKind::OutOfFiles)
+            fault.was_leader
+                && matches!(
+                    fault.kind,
+                    FaultKind::Cut
+                        | FaultKind::Disk
+                        | FaultKind::NotApplying
+                        | FaultKind::OutOfFiles
+                )
         })
     }
 
-    /// Returns whether, at some moment in `span`, so many of the `nodes` were faulty that the rest had no quorum. Without a quorum nothing
-    /// is committed, so no lease is renewed and no outcome is recorded.
+    /// Returns whether, at some moment in `span`, so many of the `nodes` were faulty that the rest
+    /// had no quorum. Without a quorum nothing is committed, so no lease is renewed and no outcome
+    /// is recorded.
     #[must_use]
     pub fn lost_quorum(&self, nodes: usize, span: RangeInclusive<i64>) -> bool {
-        let moments = self.0.iter().map(|fault| fault.from_ns.max(*span.start())).filter(|at| span.contains(at));
+        let moments = self
+            .0
+            .iter()
+            .map(|fault| fault.from_ns.max(*span.start()))
+            .filter(|at| span.contains(at));
         moments.into_iter().any(|at| {
             let is_active = |fault: &&Fault| {
-                fault.kind != FaultKind::DevicesUnreachable && fault.from_ns <= at && fault.until_ns.is_none_or(|until| until >= at)
+                fault.kind != FaultKind::DevicesUnreachable
+                    && fault.from_ns <= at
+                    && fault.until_ns.is_none_or(|until| until >= at)
             };
-            let faulty: BTreeSet<&str> = self.0.iter().filter(is_active).map(|fault| fault.node.as_str()).collect();
+            let faulty: BTreeSet<&str> = self
+                .0
+                .iter()
+                .filter(is_active)
+                .map(|fault| fault.node.as_str())
+                .collect();
             (nodes - faulty.len().min(nodes)) * 2 <= nodes
         })
     }
@@ -127,8 +162,21 @@ mod tests {
         faults.end(FaultKind::Frozen, 30);
         faults.begin("a", FaultKind::Frozen, 50);
         let count = |node, span| faults.of_node(node, span).count();
-        assert_eq!([count("a", 0..=9), count("a", 0..=10), count("a", 30..=49), count("a", 31..=49), count("a", 0..=99)], [0, 1, 1, 0, 2]);
-        assert_eq!([count("b", 21..=99), count("c", 0..=99)], [1, 0], "links are cut until they are healed");
+        assert_eq!(
+            [
+                count("a", 0..=9),
+                count("a", 0..=10),
+                count("a", 30..=49),
+                count("a", 31..=49),
+                count("a", 0..=99)
+            ],
+            [0, 1, 1, 0, 2]
+        );
+        assert_eq!(
+            [count("b", 21..=99), count("c", 0..=99)],
+            [1, 0],
+            "links are cut until they are healed"
+        );
     }
 
     #[test]
@@ -137,7 +185,10 @@ mod tests {
         faults.begin("a", FaultKind::Cut, 10);
         faults.begin("b", FaultKind::Cut, 20).was_leader = true;
         faults.end(FaultKind::Cut, 30);
-        assert_eq!([(0..=19), (0..=20), (25..=40), (31..=40)].map(|span| faults.impaired_leader(span)), [false, true, true, false]);
+        assert_eq!(
+            [(0..=19), (0..=20), (25..=40), (31..=40)].map(|span| faults.impaired_leader(span)),
+            [false, true, true, false]
+        );
     }
 
     #[test]
@@ -146,11 +197,17 @@ mod tests {
         faults.begin("a", FaultKind::Down, 10);
         faults.begin("b", FaultKind::DevicesUnreachable, 12);
         faults.begin("a", FaultKind::Cut, 14);
-        assert!(!faults.lost_quorum(3, 0..=99), "both cluster faults are on one node, and the other node can still vote");
+        assert!(
+            !faults.lost_quorum(3, 0..=99),
+            "both cluster faults are on one node, and the other node can still vote"
+        );
         faults.begin("b", FaultKind::Frozen, 20);
         faults.end(FaultKind::Frozen, 30);
         let lost = |span| faults.lost_quorum(3, span);
-        assert_eq!([lost(0..=19), lost(15..=20), lost(25..=40), lost(31..=40)], [false, true, true, false]);
+        assert_eq!(
+            [lost(0..=19), lost(15..=20), lost(25..=40), lost(31..=40)],
+            [false, true, true, false]
+        );
         assert!(!faults.lost_quorum(5, 0..=99));
     }
 }

@@ -5,21 +5,31 @@ use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 
-/// Makes every running node read its entire history, and checks that no tag has a period with neither a sample nor a gap.
+/// Makes every running node read its entire history, and checks that no tag has a period with
+/// neither a sample nor a gap.
 ///
 /// # Errors
 /// Fails with the first such periods, or if a node does not respond.
 pub async fn ensure_none_unexplained(cluster: &Cluster) -> anyhow::Result<()> {
     for node in cluster.nodes.iter().filter(|node| node.is_running()) {
         let request = v1::CheckHistoryRequest { read: true };
-        let mut responses = HistoryServiceClient::new(node.client.channel()).check_history(request).await?.into_inner();
+        let mut responses = HistoryServiceClient::new(node.client.channel())
+            .check_history(request)
+            .await?
+            .into_inner();
         let mut last = None;
         while let Some(message) = responses.message().await? {
             last = Some(message);
         }
-        let v1::CheckHistoryResponse { silences, silent, .. } =
-            last.with_context(|| format!("{} returned no result for the history check", node.name))?;
-        ensure!(silences == 0, "{} has {silences} unexplained holes in its history: {silent:?}", node.name);
+        let v1::CheckHistoryResponse {
+            silences, silent, ..
+        } = last
+            .with_context(|| format!("{} returned no result for the history check", node.name))?;
+        ensure!(
+            silences == 0,
+            "{} has {silences} unexplained holes in its history: {silent:?}",
+            node.name
+        );
     }
     Ok(())
 }

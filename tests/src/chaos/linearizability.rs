@@ -1,14 +1,15 @@
-//! Checks that the responses to concurrent clients are linearizable (Herlihy and Wing, 1990): one server that executes commands
-//! sequentially could have produced them. Uses the algorithm of Wing, Gong and Lowe from `todc-utils`.
+//! Checks that the responses to concurrent clients are linearizable (Herlihy and Wing, 1990): one
+//! server that executes commands sequentially could have produced them. Uses the algorithm of Wing,
+//! Gong and Lowe from `todc-utils`.
 //!
 //! ```text
 //!   client 1  |--- set -----------> revision 1 |
 //!   client 2       |- set if at 0 -> conflict -|   |--- set ---> revision 3 |     not linearizable: no set created revision 2
 //! ```
 //!
-//! A tag's setpoint is modelled as a register with a revision. A set creates the next revision. A set with an expected revision is rejected
-//! unless the register is at that revision. Tags are independent, so each has its own history, which keeps the search short. This module
-//! does no I/O.
+//! A tag's setpoint is modelled as a register with a revision. A set creates the next revision. A
+//! set with an expected revision is rejected unless the register is at that revision. Tags are
+//! independent, so each has its own history, which keeps the search short. This module does no I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -21,7 +22,8 @@ use todc_utils::specifications::Specification;
 pub struct SetOperation {
     /// The revision that the request expected.
     pub expected: Option<u64>,
-    /// The revision that the request created, or `None` if it was rejected because the tag was at a different revision.
+    /// The revision that the request created, or `None` if it was rejected because the tag was at a
+    /// different revision.
     pub created: Option<u64>,
 }
 
@@ -60,7 +62,14 @@ impl Histories {
     /// # Panics
     /// Panics if another thread panicked while it held the lock.
     pub fn record_call(&self, tag: &str, client: usize, expected: Option<u64>) {
-        self.push(tag, client, Action::Call(SetOperation { expected, created: None }));
+        self.push(
+            tag,
+            client,
+            Action::Call(SetOperation {
+                expected,
+                created: None,
+            }),
+        );
     }
 
     /// Records the response to the client's pending request.
@@ -73,19 +82,25 @@ impl Histories {
 
     fn push(&self, tag: &str, client: usize, action: Action<SetOperation>) {
         let mut tags = self.tags.lock().expect("no client panicked");
-        tags.entry(tag.to_owned()).or_default().push((client, action));
+        tags.entry(tag.to_owned())
+            .or_default()
+            .push((client, action));
     }
 
-    /// Returns each tag whose history is not linearizable, together with that history. Every call must have a response.
+    /// Returns each tag whose history is not linearizable, together with that history. Every call
+    /// must have a response.
     ///
     /// # Panics
     /// Same as [`Histories::record_call`]. Also panics if a call has no response.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
         let tags = self.tags.lock().expect("no client panicked");
-        let invalid =
-            tags.iter().filter(|(_, actions)| !WGLChecker::<Setpoint>::is_linearizable(History::from_actions((*actions).clone())));
-        invalid.map(|(tag, actions)| format!("{tag}:\n{}", describe(actions))).collect()
+        let invalid = tags.iter().filter(|(_, actions)| {
+            !WGLChecker::<Setpoint>::is_linearizable(History::from_actions((*actions).clone()))
+        });
+        invalid
+            .map(|(tag, actions)| format!("{tag}:\n{}", describe(actions)))
+            .collect()
     }
 
     /// Returns the number of responses.
@@ -95,7 +110,10 @@ impl Histories {
     #[must_use]
     pub fn len(&self) -> usize {
         let tags = self.tags.lock().expect("no client panicked");
-        tags.values().flatten().filter(|(_, action)| matches!(action, Action::Response(_))).count()
+        tags.values()
+            .flatten()
+            .filter(|(_, action)| matches!(action, Action::Response(_)))
+            .count()
     }
 
     /// Returns whether there are no responses.
@@ -135,7 +153,12 @@ mod tests {
 
     #[test]
     fn valid_sequential_history_is_linearizable() {
-        let sets = [set(None, Some(1)), set(Some(0), None), set(Some(1), Some(2)), set(None, Some(3))];
+        let sets = [
+            set(None, Some(1)),
+            set(Some(0), None),
+            set(Some(1), Some(2)),
+            set(None, Some(3)),
+        ];
         let histories = sequential(&sets);
         assert_eq!((histories.violations(), histories.len()), (vec![], 4));
     }
@@ -152,21 +175,41 @@ mod tests {
 
     #[test]
     fn skipped_revision_is_a_violation() {
-        assert_eq!(sequential(&[set(None, Some(1)), set(None, Some(3))]).violations().len(), 1);
+        assert_eq!(
+            sequential(&[set(None, Some(1)), set(None, Some(3))])
+                .violations()
+                .len(),
+            1
+        );
     }
 
     #[test]
     fn duplicate_revision_is_a_violation() {
-        assert_eq!(sequential(&[set(None, Some(1)), set(None, Some(1))]).violations().len(), 1);
+        assert_eq!(
+            sequential(&[set(None, Some(1)), set(None, Some(1))])
+                .violations()
+                .len(),
+            1
+        );
     }
 
     #[test]
     fn decreasing_revision_is_a_violation() {
-        assert_eq!(sequential(&[set(None, Some(2)), set(None, Some(1))]).violations().len(), 1);
+        assert_eq!(
+            sequential(&[set(None, Some(2)), set(None, Some(1))])
+                .violations()
+                .len(),
+            1
+        );
     }
 
     #[test]
     fn spurious_conflict_is_a_violation() {
-        assert_eq!(sequential(&[set(None, Some(1)), set(Some(1), None)]).violations().len(), 1);
+        assert_eq!(
+            sequential(&[set(None, Some(1)), set(Some(1), None)])
+                .violations()
+                .len(),
+            1
+        );
     }
 }

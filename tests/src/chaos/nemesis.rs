@@ -3,8 +3,9 @@
 //! ```text
 //! [Freeze(Owner("cryo")), Wait(3 s), Unfreeze, Settle]
 //! ```
-//! A fault step selects its victim by the role that the node has at that moment. A repair step undoes all faults of its kind, so a scenario
-//! does not depend on which node was selected. The nemesis records its victims. The nodes know nothing about the nemesis.
+//! A fault step selects its victim by the role that the node has at that moment. A repair step
+//! undoes all faults of its kind, so a scenario does not depend on which node was selected. The
+//! nemesis records its victims. The nodes know nothing about the nemesis.
 
 use crate::chaos::clock_devices;
 use crate::chaos::faults::{Fault, FaultKind, Faults};
@@ -44,17 +45,20 @@ pub enum Step {
     Stop(Victim),
     /// Starts every node that is not running.
     Restart,
-    /// Runs `labkeeper restart` on each host in turn. This is not recorded as a fault, so it does not excuse an unknown outcome.
+    /// Runs `labkeeper restart` on each host in turn. This is not recorded as a fault, so it does
+    /// not excuse an unknown outcome.
     RollingRestart,
     /// Removes the running node from the site, then kills it.
     Leave(Victim),
     /// Joins the host of the removed node as a new node, with an empty disk.
     Join,
-    /// Restores an old copy of the disk of a node that was killed earlier and has run since. Needs [`Nemesis::with_disk_copies`].
+    /// Restores an old copy of the disk of a node that was killed earlier and has run since. Needs
+    /// [`Nemesis::with_disk_copies`].
     OldDisk,
     /// Waits until the nodes with old disks have exited, and joins them again as new nodes.
     ReplaceOldDisks,
-    /// Suspends the node with SIGSTOP. It keeps its memory, its sockets and its view of the cluster.
+    /// Suspends the node with SIGSTOP. It keeps its memory, its sockets and its view of the
+    /// cluster.
     Freeze(Victim),
     /// Resumes every frozen node.
     Unfreeze,
@@ -62,7 +66,8 @@ pub enum Step {
     Partition(Vec<Vec<usize>>),
     /// Cuts the node's links to all other nodes, in both directions.
     Isolate(Victim),
-    /// Partitions the cluster with the node in the largest possible minority, for example two of five.
+    /// Partitions the cluster with the node in the largest possible minority, for example two of
+    /// five.
     Split(Victim),
     /// Drops the traffic from `from` to `to`. The opposite direction still works.
     OneWay {
@@ -75,13 +80,17 @@ pub enum Step {
     DropInbound(Victim),
     /// Drops all traffic from this node to other nodes.
     DropOutbound(Victim),
-    /// Firewalls the connections that other nodes open to this node. Its outbound connections still work, and clients can reach it.
+    /// Firewalls the connections that other nodes open to this node. Its outbound connections still
+    /// work, and clients can reach it.
     BlockInbound(Victim),
-    /// Firewalls the connections that this node opens to other nodes. Their connections to it still work.
+    /// Firewalls the connections that this node opens to other nodes. Their connections to it still
+    /// work.
     BlockOutbound(Victim),
-    /// Cuts the link between the node and the one at the given index offset. Both still reach every other node.
+    /// Cuts the link between the node and the one at the given index offset. Both still reach every
+    /// other node.
     BlockPair(Victim, usize),
-    /// Repeatedly cuts and restores the node's links to other nodes. Unlike other faults, this step returns only after `duration`.
+    /// Repeatedly cuts and restores the node's links to other nodes. Unlike other faults, this step
+    /// returns only after `duration`.
     Flap {
         /// The victim.
         victim: Victim,
@@ -106,8 +115,8 @@ pub enum Step {
     ClockRate(Victim, f64),
     /// Fills the node's disk almost completely. Needs [`Nemesis::move_to_small_disk`].
     DiskFull(Victim),
-    /// Keeps the node's disk completely full until the node exits, then restarts it. The node then waits for space. Needs
-    /// [`Nemesis::move_to_small_disk`].
+    /// Keeps the node's disk completely full until the node exits, then restarts it. The node then
+    /// waits for space. Needs [`Nemesis::move_to_small_disk`].
     ExhaustDisk(Victim),
     /// Throttles the node's disk to this many writes per second.
     SlowDisk(Victim, u32),
@@ -115,12 +124,14 @@ pub enum Step {
     HangDisk(Victim),
     /// Removes all throttling and hangs from the disks, and gives them free space.
     RepairDisks,
-    /// Makes the node store log entries without applying them. Needs [`crate::Setup::with_partial_faults`].
+    /// Makes the node store log entries without applying them. Needs
+    /// [`crate::Setup::with_partial_faults`].
     PauseApply(Victim),
-    /// Prevents the node from opening files or sockets. Also resets its connections to the devices, so that it needs new ones.
+    /// Prevents the node from opening files or sockets. Also resets its connections to the devices,
+    /// so that it needs new ones.
     ExhaustFiles(Victim),
-    /// Makes these of the [`crate::harness::node::HOST_SERVICES`] hang on all nodes. This is not recorded as a fault, so it excuses
-    /// nothing. Needs [`crate::Setup::with_partial_faults`].
+    /// Makes these of the [`crate::harness::node::HOST_SERVICES`] hang on all nodes. This is not
+    /// recorded as a fault, so it excuses nothing. Needs [`crate::Setup::with_partial_faults`].
     HangServices(&'static [&'static str]),
     /// Undoes `PauseApply`, `ExhaustFiles` and `HangServices` on all nodes.
     RepairProcesses,
@@ -134,7 +145,8 @@ pub enum Step {
     RepairDevices,
     /// Waits. This determines how long a fault lasts.
     Wait(Duration),
-    /// Waits until all running nodes agree on the leader, every segment has an owner, and every value has good quality.
+    /// Waits until all running nodes agree on the leader, every segment has an owner, and every
+    /// value has good quality.
     Settle,
 }
 
@@ -148,7 +160,8 @@ pub struct Nemesis {
     old_disks: Option<OldDisks>,
     removed_node: Option<usize>,
     last_victim: Option<usize>,
-    /// Nodes that ran out of file descriptors. They may exit because of that, and are then restarted, as systemd would do.
+    /// Nodes that ran out of file descriptors. They may exit because of that, and are then
+    /// restarted, as systemd would do.
     out_of_files: BTreeSet<usize>,
     step_log: Vec<String>,
     faults: Faults,
@@ -156,7 +169,8 @@ pub struct Nemesis {
 
 impl Default for Nemesis {
     fn default() -> Self {
-        let (frozen, slow_disks, small_disks, step_log, faults) = <(_, _, _, Vec<String>, _)>::default();
+        let (frozen, slow_disks, small_disks, step_log, faults) =
+            <(_, _, _, Vec<String>, _)>::default();
         Self {
             started: Instant::now(),
             frozen,
@@ -176,16 +190,22 @@ impl Nemesis {
     /// Creates a nemesis that copies the disk of each node that it kills.
     #[must_use]
     pub fn with_disk_copies() -> Self {
-        Self { old_disks: Some(OldDisks::default()), ..Self::default() }
+        Self {
+            old_disks: Some(OldDisks::default()),
+            ..Self::default()
+        }
     }
 
     /// Executes the steps in order.
     ///
     /// # Errors
-    /// Fails if a step cannot be executed or the cluster does not settle. The error includes the steps so far.
+    /// Fails if a step cannot be executed or the cluster does not settle. The error includes the
+    /// steps so far.
     pub async fn run(&mut self, cluster: &mut Cluster, steps: &[Step]) -> anyhow::Result<()> {
         for step in steps {
-            self.step(cluster, step).await.with_context(|| format!("at {step:?} after:\n{}", self.step_log()))?;
+            self.step(cluster, step)
+                .await
+                .with_context(|| format!("at {step:?} after:\n{}", self.step_log()))?;
         }
         Ok(())
     }
@@ -194,14 +214,23 @@ impl Nemesis {
     ///
     /// # Errors
     /// Fails if the step cannot be executed or the cluster does not settle.
-    pub async fn step(&mut self, cluster: &mut Cluster, step: &Step) -> anyhow::Result<Option<usize>> {
+    pub async fn step(
+        &mut self,
+        cluster: &mut Cluster,
+        step: &Step,
+    ) -> anyhow::Result<Option<usize>> {
         let victim = match step.victim() {
             Some(selector) => Some(self.resolve(cluster, selector).await?),
             None => None,
         };
         self.last_victim = victim.or(self.last_victim);
-        let victim_name = victim.map(|index| format!(" {}", cluster.nodes[index].name)).unwrap_or_default();
-        self.step_log.push(format!("{:>7} ms {step:?}{victim_name}", self.started.elapsed().as_millis()));
+        let victim_name = victim
+            .map(|index| format!(" {}", cluster.nodes[index].name))
+            .unwrap_or_default();
+        self.step_log.push(format!(
+            "{:>7} ms {step:?}{victim_name}",
+            self.started.elapsed().as_millis()
+        ));
         match victim {
             Some(index) => self.step_with_victim(cluster, step, index).await?,
             None => self.step_without_victim(cluster, step).await?,
@@ -225,15 +254,32 @@ impl Nemesis {
     ///
     /// # Errors
     /// Fails if the node is running or the mount fails.
-    pub fn move_to_small_disk(&mut self, cluster: &Cluster, index: usize, mib: u32) -> anyhow::Result<()> {
-        ensure!(!cluster.nodes[index].is_running(), "{} is still running", cluster.nodes[index].name);
+    pub fn move_to_small_disk(
+        &mut self,
+        cluster: &Cluster,
+        index: usize,
+        mib: u32,
+    ) -> anyhow::Result<()> {
+        ensure!(
+            !cluster.nodes[index].is_running(),
+            "{} is still running",
+            cluster.nodes[index].name
+        );
         let data_dir = cluster.nodes[index].data_dir();
         let saved = data_dir.with_extension("kept");
         std::fs::rename(&data_dir, &saved)?;
         // The reserve file would not fit. A node that has only just started has none.
         let _ = std::fs::remove_file(saved.join("reserve"));
-        self.small_disks.insert(index, SmallDisk::mount(&data_dir, mib)?);
-        crate::harness::disk::run("cp", &["-a", &format!("{}/.", saved.display()), &data_dir.display().to_string()])
+        self.small_disks
+            .insert(index, SmallDisk::mount(&data_dir, mib)?);
+        crate::harness::disk::run(
+            "cp",
+            &[
+                "-a",
+                &format!("{}/.", saved.display()),
+                &data_dir.display().to_string(),
+            ],
+        )
     }
 
     /// Moves a stopped node's data from its small disk back to the host's disk.
@@ -241,23 +287,47 @@ impl Nemesis {
     /// # Errors
     /// Fails if the node is running or its data is not on a small disk.
     pub fn move_to_host_disk(&mut self, cluster: &Cluster, index: usize) -> anyhow::Result<()> {
-        ensure!(!cluster.nodes[index].is_running(), "{} is still running", cluster.nodes[index].name);
-        let small = self.small_disks.remove(&index).context("the node's data is not on a small disk")?;
+        ensure!(
+            !cluster.nodes[index].is_running(),
+            "{} is still running",
+            cluster.nodes[index].name
+        );
+        let small = self
+            .small_disks
+            .remove(&index)
+            .context("the node's data is not on a small disk")?;
         let data_dir = cluster.nodes[index].data_dir();
         let saved = data_dir.with_extension("kept");
         std::fs::remove_dir_all(&saved)?;
         // A disk that was never filled has no ballast file.
         let _ = std::fs::remove_file(data_dir.join("ballast"));
-        crate::harness::disk::run("cp", &["-a", &data_dir.display().to_string(), &saved.display().to_string()])?;
+        crate::harness::disk::run(
+            "cp",
+            &[
+                "-a",
+                &data_dir.display().to_string(),
+                &saved.display().to_string(),
+            ],
+        )?;
         drop(small);
         Ok(std::fs::rename(saved, data_dir)?)
     }
 
-    /// Records a fault. Call this before injecting it, so that no symptom precedes the recorded start.
-    async fn record_fault(&mut self, cluster: &Cluster, kind: FaultKind, index: usize) -> &mut Fault {
-        // Finding the leader takes time, which would distort tests that measure the recovery from a kill or a freeze.
-        let was_leader = !matches!(kind, FaultKind::Down | FaultKind::Frozen) && cluster.is_leader(index).await;
-        let fault = self.faults.begin(&cluster.nodes[index].name, kind, now_ns());
+    /// Records a fault. Call this before injecting it, so that no symptom precedes the recorded
+    /// start.
+    async fn record_fault(
+        &mut self,
+        cluster: &Cluster,
+        kind: FaultKind,
+        index: usize,
+    ) -> &mut Fault {
+        // Finding the leader takes time, which would distort tests that measure the recovery from a
+        // kill or a freeze.
+        let was_leader =
+            !matches!(kind, FaultKind::Down | FaultKind::Frozen) && cluster.is_leader(index).await;
+        let fault = self
+            .faults
+            .begin(&cluster.nodes[index].name, kind, now_ns());
         fault.was_leader = was_leader;
         fault
     }
@@ -272,7 +342,8 @@ impl Nemesis {
         }
     }
 
-    /// Restarts the nodes that exited after they ran out of file descriptors. Returns whether there were any.
+    /// Restarts the nodes that exited after they ran out of file descriptors. Returns whether there
+    /// were any.
     fn restart_exited(&self, cluster: &mut Cluster) -> anyhow::Result<bool> {
         let mut restarted = false;
         for index in &self.out_of_files {
@@ -285,10 +356,16 @@ impl Nemesis {
         Ok(restarted)
     }
 
-    async fn step_with_victim(&mut self, cluster: &mut Cluster, step: &Step, index: usize) -> anyhow::Result<()> {
+    async fn step_with_victim(
+        &mut self,
+        cluster: &mut Cluster,
+        step: &Step,
+        index: usize,
+    ) -> anyhow::Result<()> {
         // A node that was just killed remains the owner of its segment until its lease expires.
         if step.needs_running_node() && !cluster.nodes[index].is_running() {
-            self.step_log.push("           which is already down".into());
+            self.step_log
+                .push("           which is already down".into());
             return Ok(());
         }
         let count = cluster.nodes.len();
@@ -317,9 +394,12 @@ impl Nemesis {
                 cluster.nodes[index].pause()?;
                 self.frozen.insert(index);
             }
-            Step::Isolate(_) => change_links(cluster, |links| others().for_each(|other| links.cut(victim_end, other)))?,
+            Step::Isolate(_) => change_links(cluster, |links| {
+                others().for_each(|other| links.cut(victim_end, other))
+            })?,
             Step::Split(_) => {
-                let (minority, rest): (Vec<_>, Vec<_>) = (0..count).partition(|node| (node + count - index) % count < (count - 1) / 2);
+                let (minority, rest): (Vec<_>, Vec<_>) =
+                    (0..count).partition(|node| (node + count - index) % count < (count - 1) / 2);
                 for other in minority.iter().filter(|other| **other != index) {
                     self.record_fault(cluster, FaultKind::Cut, *other).await;
                 }
@@ -327,20 +407,42 @@ impl Nemesis {
             }
             Step::Leave(_) => {
                 self.removed_node = Some(index);
-                self.old_disks.iter_mut().for_each(|old_disks| old_disks.forget(index));
+                self.old_disks
+                    .iter_mut()
+                    .for_each(|old_disks| old_disks.forget(index));
                 maintenance::leave(cluster, index).await?;
             }
-            Step::DropInbound(_) => change_links(cluster, |links| others().for_each(|other| links.cut_one_way(other, victim_end)))?,
-            Step::DropOutbound(_) => change_links(cluster, |links| others().for_each(|other| links.cut_one_way(victim_end, other)))?,
-            Step::BlockInbound(_) => change_links(cluster, |links| peers().for_each(|peer| links.block_calls(peer, index)))?,
-            Step::BlockOutbound(_) => change_links(cluster, |links| peers().for_each(|peer| links.block_calls(index, peer)))?,
-            Step::BlockPair(_, offset) => change_links(cluster, |links| links.cut(victim_end, LinkEnd::Node((index + offset) % count)))?,
-            Step::Flap { down, up, duration, .. } => {
-                let before = cluster.network.as_ref().map(|network| network.links().clone()).unwrap_or_default();
+            Step::DropInbound(_) => change_links(cluster, |links| {
+                others().for_each(|other| links.cut_one_way(other, victim_end))
+            })?,
+            Step::DropOutbound(_) => change_links(cluster, |links| {
+                others().for_each(|other| links.cut_one_way(victim_end, other))
+            })?,
+            Step::BlockInbound(_) => change_links(cluster, |links| {
+                peers().for_each(|peer| links.block_calls(peer, index))
+            })?,
+            Step::BlockOutbound(_) => change_links(cluster, |links| {
+                peers().for_each(|peer| links.block_calls(index, peer))
+            })?,
+            Step::BlockPair(_, offset) => change_links(cluster, |links| {
+                links.cut(victim_end, LinkEnd::Node((index + offset) % count))
+            })?,
+            Step::Flap {
+                down, up, duration, ..
+            } => {
+                let before = cluster
+                    .network
+                    .as_ref()
+                    .map(|network| network.links().clone())
+                    .unwrap_or_default();
                 let end = tokio::time::Instant::now() + *duration;
-                let pause = |time: Duration| tokio::time::sleep_until(end.min(tokio::time::Instant::now() + time));
+                let pause = |time: Duration| {
+                    tokio::time::sleep_until(end.min(tokio::time::Instant::now() + time))
+                };
                 while tokio::time::Instant::now() < end {
-                    change_links(cluster, |links| others().for_each(|other| links.cut(victim_end, other)))?;
+                    change_links(cluster, |links| {
+                        others().for_each(|other| links.cut(victim_end, other))
+                    })?;
                     pause(*down).await;
                     change_links(cluster, |links| links.clone_from(&before))?;
                     pause(*up).await;
@@ -351,41 +453,78 @@ impl Nemesis {
             Step::ExhaustFiles(_) => {
                 self.out_of_files.insert(index);
                 limit_files(&mut cluster.nodes[index], Some(0))?;
-                cluster.network.iter().try_for_each(|network| network.reset_device_connections(index))?;
+                cluster
+                    .network
+                    .iter()
+                    .try_for_each(|network| network.reset_device_connections(index))?;
             }
             Step::Drain(_) => {
-                cli::run(&cluster.endpoints(), &["cluster", "drain", &cluster.nodes[index].name]).await?.with_code(0)?;
+                cli::run(
+                    &cluster.endpoints(),
+                    &["cluster", "drain", &cluster.nodes[index].name],
+                )
+                .await?
+                .with_code(0)?;
             }
             Step::Undrain(_) => {
                 let node = cluster.nodes[index].name.clone();
                 let id = uuid::Uuid::now_v7().to_string();
-                let request = &v1::UndrainNodeRequest { node, actor: "nemesis".into(), reason: String::new(), id };
-                let undrain = |client: Client| async move { client.cluster().undrain_node(request.clone()).await };
-                workloads::call_with_retry(&cluster.clients_except(index), 0, undrain).await?.result?;
+                let request = &v1::UndrainNodeRequest {
+                    node,
+                    actor: "nemesis".into(),
+                    reason: String::new(),
+                    id,
+                };
+                let undrain = |client: Client| async move {
+                    client.cluster().undrain_node(request.clone()).await
+                };
+                workloads::call_with_retry(&cluster.clients_except(index), 0, undrain)
+                    .await?
+                    .result?;
             }
-            Step::LimitBandwidth(_, bytes_per_s) => change_links(cluster, |links| links.limit_bandwidth(index, *bytes_per_s))?,
-            Step::DisconnectDevices(_) => change_links(cluster, |links| links.cut(victim_end, LinkEnd::Field))?,
-            Step::ReconnectDevices(_) => change_links(cluster, |links| links.restore(victim_end, LinkEnd::Field))?,
+            Step::LimitBandwidth(_, bytes_per_s) => {
+                change_links(cluster, |links| links.limit_bandwidth(index, *bytes_per_s))?
+            }
+            Step::DisconnectDevices(_) => {
+                change_links(cluster, |links| links.cut(victim_end, LinkEnd::Field))?
+            }
+            Step::ReconnectDevices(_) => {
+                change_links(cluster, |links| links.restore(victim_end, LinkEnd::Field))?
+            }
             Step::ClockStep(_, ms) => cluster.nodes[index].clock()?.step(*ms)?,
             Step::ClockRate(_, rate) => cluster.nodes[index].clock()?.set_rate(*rate)?,
-            Step::DiskFull(_) => self.small_disks.get(&index).context("the node's data is not on a small disk")?.fill()?,
+            Step::DiskFull(_) => self
+                .small_disks
+                .get(&index)
+                .context("the node's data is not on a small disk")?
+                .fill()?,
             Step::ExhaustDisk(_) => {
                 maintenance::run_out_of_disk(
                     &mut cluster.nodes[index],
-                    self.small_disks.get(&index).context("the node's data is not on a small disk")?,
+                    self.small_disks
+                        .get(&index)
+                        .context("the node's data is not on a small disk")?,
                 )
                 .await?;
             }
             Step::SlowDisk(_, writes_per_s) => {
                 let data_dir = cluster.nodes[index].data_dir();
-                self.slow_disks.push(SlowDisk::slow_down(cluster.nodes[index].process()?.id(), &data_dir, *writes_per_s)?);
+                self.slow_disks.push(SlowDisk::slow_down(
+                    cluster.nodes[index].process()?.id(),
+                    &data_dir,
+                    *writes_per_s,
+                )?);
             }
             _ => anyhow::bail!("{step:?} has no victim"),
         }
         Ok(())
     }
 
-    async fn step_without_victim(&mut self, cluster: &mut Cluster, step: &Step) -> anyhow::Result<()> {
+    async fn step_without_victim(
+        &mut self,
+        cluster: &mut Cluster,
+        step: &Step,
+    ) -> anyhow::Result<()> {
         match step {
             Step::Restart => {
                 for node in cluster.nodes.iter_mut().filter(|node| !node.is_running()) {
@@ -393,10 +532,23 @@ impl Nemesis {
                 }
             }
             Step::RollingRestart => maintenance::rolling_restart(cluster).await?,
-            Step::Join => maintenance::rejoin(cluster, self.removed_node.take().context("no node has been removed")?).await?,
+            Step::Join => {
+                maintenance::rejoin(
+                    cluster,
+                    self.removed_node
+                        .take()
+                        .context("no node has been removed")?,
+                )
+                .await?
+            }
             Step::OldDisk => {
-                let old_disks = self.old_disks.as_mut().context("no disk was copied: use `Nemesis::with_disk_copies`")?;
-                let Some(index) = old_disks.next_candidate() else { return Ok(()) };
+                let old_disks = self
+                    .old_disks
+                    .as_mut()
+                    .context("no disk was copied: use `Nemesis::with_disk_copies`")?;
+                let Some(index) = old_disks.next_candidate() else {
+                    return Ok(());
+                };
                 let name = &cluster.nodes[index].name;
                 self.step_log.push(format!("           to {name}"));
                 self.faults.begin(name, FaultKind::OldDisk, now_ns());
@@ -414,38 +566,77 @@ impl Nemesis {
                 }
             }
             Step::Partition(groups) => change_links(cluster, |links| links.partition(groups))?,
-            Step::OneWay { from, to } => change_links(cluster, |links| links.cut_one_way(LinkEnd::Node(*from), LinkEnd::Node(*to)))?,
+            Step::OneWay { from, to } => change_links(cluster, |links| {
+                links.cut_one_way(LinkEnd::Node(*from), LinkEnd::Node(*to))
+            })?,
             Step::Heal => change_links(cluster, Links::heal)?,
             Step::RepairDisks => {
                 self.slow_disks.clear();
-                cluster.nodes.iter_mut().try_for_each(|node| node.set_disk_hung(false))?;
+                cluster
+                    .nodes
+                    .iter_mut()
+                    .try_for_each(|node| node.set_disk_hung(false))?;
                 self.small_disks.values().try_for_each(SmallDisk::grow)?;
             }
-            Step::HangServices(services) => cluster.nodes.iter().try_for_each(|node| node.set_hung_services(services))?,
+            Step::HangServices(services) => cluster
+                .nodes
+                .iter()
+                .try_for_each(|node| node.set_hung_services(services))?,
             Step::RepairProcesses => {
-                cluster.nodes.iter().try_for_each(|node| node.set_hung_services(&[]))?;
-                cluster.nodes.iter().try_for_each(|node| node.set_apply_paused(false))?;
+                cluster
+                    .nodes
+                    .iter()
+                    .try_for_each(|node| node.set_hung_services(&[]))?;
+                cluster
+                    .nodes
+                    .iter()
+                    .try_for_each(|node| node.set_apply_paused(false))?;
                 for index in &self.out_of_files {
                     // Nodes inherit the test's own limit.
-                    limit_files(&mut cluster.nodes[*index], getrlimit(Resource::Nofile).current)?;
+                    limit_files(
+                        &mut cluster.nodes[*index],
+                        getrlimit(Resource::Nofile).current,
+                    )?;
                 }
                 self.restart_exited(cluster)?;
             }
             Step::SlowDevices(delay) => {
-                for device in cluster.lab().segments_of_devices()?.keys().filter(|device| !clock_devices::is_clock(device)) {
-                    cluster.plant.fault(device, &format!("slow:{}", delay.as_millis())).await?;
+                for device in cluster
+                    .lab()
+                    .segments_of_devices()?
+                    .keys()
+                    .filter(|device| !clock_devices::is_clock(device))
+                {
+                    cluster
+                        .plant
+                        .fault(device, &format!("slow:{}", delay.as_millis()))
+                        .await?;
                 }
             }
             Step::RepairDevices => {
-                for device in cluster.lab().segments_of_devices()?.keys().filter(|device| !clock_devices::is_clock(device)) {
+                for device in cluster
+                    .lab()
+                    .segments_of_devices()?
+                    .keys()
+                    .filter(|device| !clock_devices::is_clock(device))
+                {
                     cluster.plant.clear_fault(device).await?;
                 }
             }
             Step::Wait(time) => tokio::time::sleep(*time).await,
             Step::Settle => {
-                // A node with a full disk starts only after the repair. As after a restart, the time to settle counts from its start.
-                for node in self.small_disks.keys().map(|index| &cluster.nodes[*index]).filter(|node| node.is_running()) {
-                    wait::until(&format!("{} to start", node.name), 2 * wait::SOON, || node.client.ping()).await?;
+                // A node with a full disk starts only after the repair. As after a restart, the
+                // time to settle counts from its start.
+                for node in self
+                    .small_disks
+                    .keys()
+                    .map(|index| &cluster.nodes[*index])
+                    .filter(|node| node.is_running())
+                {
+                    wait::until(&format!("{} to start", node.name), 2 * wait::SOON, || {
+                        node.client.ping()
+                    })
+                    .await?;
                 }
                 if let Err(error) = cluster.wait_settled().await {
                     // A node may have been exiting when its limit was lifted.
@@ -481,7 +672,15 @@ impl Step {
 
     /// Returns whether the step needs a running process.
     fn needs_running_node(&self) -> bool {
-        matches!(self, Self::Kill(_) | Self::Stop(_) | Self::Freeze(_) | Self::SlowDisk(..) | Self::HangDisk(_) | Self::ExhaustFiles(_))
+        matches!(
+            self,
+            Self::Kill(_)
+                | Self::Stop(_)
+                | Self::Freeze(_)
+                | Self::SlowDisk(..)
+                | Self::HangDisk(_)
+                | Self::ExhaustFiles(_)
+        )
     }
 
     /// Returns the kind of fault that the step injects into its victim.
@@ -489,10 +688,15 @@ impl Step {
         match self {
             Self::Kill(_) | Self::Stop(_) => Some(FaultKind::Down),
             Self::Freeze(_) => Some(FaultKind::Frozen),
-            Self::Isolate(_) | Self::DropInbound(_) | Self::DropOutbound(_) | Self::LimitBandwidth(..) | Self::Split(_) => {
-                Some(FaultKind::Cut)
-            }
-            Self::BlockInbound(_) | Self::BlockOutbound(_) | Self::BlockPair(..) | Self::Flap { .. } => Some(FaultKind::Cut),
+            Self::Isolate(_)
+            | Self::DropInbound(_)
+            | Self::DropOutbound(_)
+            | Self::LimitBandwidth(..)
+            | Self::Split(_) => Some(FaultKind::Cut),
+            Self::BlockInbound(_)
+            | Self::BlockOutbound(_)
+            | Self::BlockPair(..)
+            | Self::Flap { .. } => Some(FaultKind::Cut),
             Self::HangDisk(_) | Self::SlowDisk(..) => Some(FaultKind::Disk),
             Self::PauseApply(_) => Some(FaultKind::NotApplying),
             Self::ExhaustFiles(_) => Some(FaultKind::OutOfFiles),
@@ -526,41 +730,73 @@ impl Step {
             | Self::Isolate(victim)
             | Self::DropInbound(victim)
             | Self::DropOutbound(victim) => Some(*victim),
-            Self::DisconnectDevices(victim) | Self::ReconnectDevices(victim) | Self::DiskFull(victim) => Some(*victim),
+            Self::DisconnectDevices(victim)
+            | Self::ReconnectDevices(victim)
+            | Self::DiskFull(victim) => Some(*victim),
             Self::Split(victim) | Self::Leave(victim) | Self::ExhaustDisk(victim) => Some(*victim),
-            Self::ClockStep(victim, _) | Self::ClockRate(victim, _) | Self::SlowDisk(victim, _) | Self::LimitBandwidth(victim, _) => {
-                Some(*victim)
-            }
-            Self::BlockInbound(victim) | Self::BlockOutbound(victim) | Self::BlockPair(victim, _) | Self::Flap { victim, .. } => {
-                Some(*victim)
-            }
+            Self::ClockStep(victim, _)
+            | Self::ClockRate(victim, _)
+            | Self::SlowDisk(victim, _)
+            | Self::LimitBandwidth(victim, _) => Some(*victim),
+            Self::BlockInbound(victim)
+            | Self::BlockOutbound(victim)
+            | Self::BlockPair(victim, _)
+            | Self::Flap { victim, .. } => Some(*victim),
             Self::HangDisk(victim)
             | Self::PauseApply(victim)
             | Self::ExhaustFiles(victim)
             | Self::Drain(victim)
             | Self::Undrain(victim) => Some(*victim),
-            Self::Restart | Self::Unfreeze | Self::Partition(_) | Self::OneWay { .. } | Self::Heal | Self::HangServices(_) => None,
-            Self::OldDisk | Self::ReplaceOldDisks | Self::RollingRestart | Self::Join | Self::RepairProcesses => None,
-            Self::RepairDisks | Self::SlowDevices(_) | Self::RepairDevices | Self::Wait(_) | Self::Settle => None,
+            Self::Restart
+            | Self::Unfreeze
+            | Self::Partition(_)
+            | Self::OneWay { .. }
+            | Self::Heal
+            | Self::HangServices(_) => None,
+            Self::OldDisk
+            | Self::ReplaceOldDisks
+            | Self::RollingRestart
+            | Self::Join
+            | Self::RepairProcesses => None,
+            Self::RepairDisks
+            | Self::SlowDevices(_)
+            | Self::RepairDevices
+            | Self::Wait(_)
+            | Self::Settle => None,
         }
     }
 }
 
-/// Sets the soft limit on a node's file descriptors, if the node is running. Open descriptors stay open.
+/// Sets the soft limit on a node's file descriptors, if the node is running. Open descriptors stay
+/// open.
 fn limit_files(node: &mut Node, limit: Option<u64>) -> anyhow::Result<()> {
     if node.is_running() && node.process()?.exit_status()?.is_none() {
-        let pid = Pid::from_raw(i32::try_from(node.process()?.id())?).context("a process has a positive id")?;
-        prlimit(Some(pid), Resource::Nofile, Rlimit { current: limit, maximum: getrlimit(Resource::Nofile).maximum })?;
+        let pid = Pid::from_raw(i32::try_from(node.process()?.id())?)
+            .context("a process has a positive id")?;
+        prlimit(
+            Some(pid),
+            Resource::Nofile,
+            Rlimit {
+                current: limit,
+                maximum: getrlimit(Resource::Nofile).maximum,
+            },
+        )?;
     }
     Ok(())
 }
 
 pub(crate) fn now_ns() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     // Unix nanoseconds fit into an `i64` until the year 2262.
     i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
 }
 
 fn change_links(cluster: &mut Cluster, change: impl FnOnce(&mut Links)) -> anyhow::Result<()> {
-    cluster.network.as_mut().context("the test has no network: use `Setup::with_network`")?.change(change)
+    cluster
+        .network
+        .as_mut()
+        .context("the test has no network: use `Setup::with_network`")?
+        .change(change)
 }

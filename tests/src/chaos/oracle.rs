@@ -1,6 +1,7 @@
 //! Checks that acknowledged commands are never lost or changed.
 //!
-//! Every command has a unique value, so an acknowledgement can be checked against any node at any later time:
+//! Every command has a unique value, so an acknowledgement can be checked against any node at any
+//! later time:
 //! - The node has the same command, with the same revision and log index.
 //! - No revision of a tag was assigned twice.
 //! - A tag's setpoint is at least as new as the newest acknowledged one.
@@ -56,38 +57,63 @@ impl Oracle {
         let mut revisions = BTreeMap::new();
         for command in known.values().filter(|command| command.revision > 0) {
             if let Some(other) = revisions.insert((&command.tag, command.revision), &command.id) {
-                violations.push(format!("{} revision {} was created by both {other} and {}", command.tag, command.revision, command.id));
+                violations.push(format!(
+                    "{} revision {} was created by both {other} and {}",
+                    command.tag, command.revision, command.id
+                ));
             }
         }
         for acknowledged in self.acknowledged.values() {
             match known.get(&acknowledged.id) {
-                None => violations.push(format!("{} {} was acknowledged but is lost", acknowledged.id, acknowledged.tag)),
+                None => violations.push(format!(
+                    "{} {} was acknowledged but is lost",
+                    acknowledged.id, acknowledged.tag
+                )),
                 Some(command) => violations.extend(same_outcome(acknowledged, command).err()),
             }
         }
         violations
     }
 
-    /// Returns the contradictions between a node's setpoints and the acknowledged commands. Assumes that every command was eventually
-    /// acknowledged. A tag then has exactly as many revisions as there are commands that set it.
+    /// Returns the contradictions between a node's setpoints and the acknowledged commands. Assumes
+    /// that every command was eventually acknowledged. A tag then has exactly as many revisions as
+    /// there are commands that set it.
     #[must_use]
     pub fn check_setpoints(&self, setpoints: &BTreeMap<String, v1::Setpoint>) -> Vec<String> {
         let mut violations = Vec::new();
         let mut commands_by_tag: BTreeMap<&str, Vec<&v1::Command>> = BTreeMap::new();
-        for command in self.acknowledged.values().filter(|command| command.revision > 0) {
-            commands_by_tag.entry(&command.tag).or_default().push(command);
+        for command in self
+            .acknowledged
+            .values()
+            .filter(|command| command.revision > 0)
+        {
+            commands_by_tag
+                .entry(&command.tag)
+                .or_default()
+                .push(command);
         }
         for (tag, commands) in commands_by_tag {
             let Some(setpoint) = setpoints.get(tag) else {
-                violations.push(format!("{tag} has no setpoint after {} acknowledged ones", commands.len()));
+                violations.push(format!(
+                    "{tag} has no setpoint after {} acknowledged ones",
+                    commands.len()
+                ));
                 continue;
             };
             if setpoint.revision != commands.len() as u64 {
-                violations.push(format!("{tag} is at revision {} after {} different commands", setpoint.revision, commands.len()));
+                violations.push(format!(
+                    "{tag} is at revision {} after {} different commands",
+                    setpoint.revision,
+                    commands.len()
+                ));
             }
             let newest = commands.iter().max_by_key(|command| command.revision);
-            if newest.is_some_and(|newest| (setpoint.revision, &setpoint.value) != (newest.revision, &newest.value)) {
-                violations.push(format!("{tag} is {setpoint:?}, the newest acknowledged is {newest:?}"));
+            if newest.is_some_and(|newest| {
+                (setpoint.revision, &setpoint.value) != (newest.revision, &newest.value)
+            }) {
+                violations.push(format!(
+                    "{tag} is {setpoint:?}, the newest acknowledged is {newest:?}"
+                ));
             }
         }
         violations
@@ -108,20 +134,32 @@ impl Oracle {
                 }
             }
             let violations = self.check_commands(&known);
-            anyhow::ensure!(violations.is_empty(), "node {index} contradicts acknowledged commands: {violations:#?}");
+            anyhow::ensure!(
+                violations.is_empty(),
+                "node {index} contradicts acknowledged commands: {violations:#?}"
+            );
         }
         Ok(())
     }
 
-    /// Queries each node for all setpoints, and checks the results. Assumes that every command was eventually acknowledged.
+    /// Queries each node for all setpoints, and checks the results. Assumes that every command was
+    /// eventually acknowledged.
     ///
     /// # Errors
     /// Fails if a node does not respond, or with all contradictions of the first node that has any.
     pub async fn verify_setpoints(&self, nodes: &[Client]) -> anyhow::Result<()> {
         for (index, node) in nodes.iter().enumerate() {
-            let setpoints = node.readings("**").await?.into_iter().filter_map(|r| Some((r.tag, r.setpoint?))).collect();
+            let setpoints = node
+                .readings("**")
+                .await?
+                .into_iter()
+                .filter_map(|r| Some((r.tag, r.setpoint?)))
+                .collect();
             let violations = self.check_setpoints(&setpoints);
-            anyhow::ensure!(violations.is_empty(), "node {index} contradicts acknowledged commands: {violations:#?}");
+            anyhow::ensure!(
+                violations.is_empty(),
+                "node {index} contradicts acknowledged commands: {violations:#?}"
+            );
         }
         Ok(())
     }
@@ -129,11 +167,17 @@ impl Oracle {
 
 /// Checks that two records of a command agree on the fields that must never change.
 fn same_outcome(acknowledged: &v1::Command, command: &v1::Command) -> Result<(), String> {
-    let immutable_fields = |c: &v1::Command| (c.tag.clone(), c.value.clone(), c.revision, c.log_index);
+    let immutable_fields =
+        |c: &v1::Command| (c.tag.clone(), c.value.clone(), c.revision, c.log_index);
     if immutable_fields(acknowledged) == immutable_fields(command) {
         return Ok(());
     }
-    Err(format!("{} was acknowledged as {:?} but is now {:?}", acknowledged.id, immutable_fields(acknowledged), immutable_fields(command)))
+    Err(format!(
+        "{} was acknowledged as {:?} but is now {:?}",
+        acknowledged.id,
+        immutable_fields(acknowledged),
+        immutable_fields(command)
+    ))
 }
 
 #[cfg(test)]
@@ -141,8 +185,17 @@ mod tests {
     use super::*;
 
     fn command(id: &str, revision: u64, log_index: u64) -> v1::Command {
-        let value = Some(v1::Value { kind: Some(v1::value::Kind::Unsigned(log_index)) });
-        v1::Command { id: id.into(), tag: "a/b/c".into(), value, revision, log_index, ..Default::default() }
+        let value = Some(v1::Value {
+            kind: Some(v1::value::Kind::Unsigned(log_index)),
+        });
+        v1::Command {
+            id: id.into(),
+            tag: "a/b/c".into(),
+            value,
+            revision,
+            log_index,
+            ..Default::default()
+        }
     }
 
     fn by_id(commands: &[v1::Command]) -> BTreeMap<String, v1::Command> {
@@ -159,7 +212,14 @@ mod tests {
 
     fn setpoint(revision: u64, log_index: u64) -> BTreeMap<String, v1::Setpoint> {
         let value = command("", 0, log_index).value;
-        BTreeMap::from([("a/b/c".to_owned(), v1::Setpoint { value, revision, ..Default::default() })])
+        BTreeMap::from([(
+            "a/b/c".to_owned(),
+            v1::Setpoint {
+                value,
+                revision,
+                ..Default::default()
+            },
+        )])
     }
 
     #[test]
@@ -175,16 +235,47 @@ mod tests {
     fn every_kind_of_contradiction_is_detected() {
         let acknowledged = [command("x", 1, 10), command("y", 2, 11)];
         let mut oracle = oracle(&acknowledged);
-        assert!(oracle.record(command("x", 3, 12)).is_err(), "committed twice");
-        assert_eq!(oracle.check_commands(&by_id(&acknowledged[..1])).len(), 1, "lost");
-        assert_eq!(oracle.check_commands(&by_id(&[acknowledged[0].clone(), command("y", 2, 99)])).len(), 1, "a different log index");
+        assert!(
+            oracle.record(command("x", 3, 12)).is_err(),
+            "committed twice"
+        );
         assert_eq!(
-            oracle.check_commands(&by_id(&[acknowledged[0].clone(), acknowledged[1].clone(), command("z", 2, 12)])).len(),
+            oracle.check_commands(&by_id(&acknowledged[..1])).len(),
+            1,
+            "lost"
+        );
+        assert_eq!(
+            oracle
+                .check_commands(&by_id(&[acknowledged[0].clone(), command("y", 2, 99)]))
+                .len(),
+            1,
+            "a different log index"
+        );
+        assert_eq!(
+            oracle
+                .check_commands(&by_id(&[
+                    acknowledged[0].clone(),
+                    acknowledged[1].clone(),
+                    command("z", 2, 12)
+                ]))
+                .len(),
             1,
             "one revision twice"
         );
-        assert_eq!(oracle.check_setpoints(&BTreeMap::new()).len(), 1, "no setpoint");
-        assert_eq!(oracle.check_setpoints(&setpoint(3, 11)).len(), 2, "a revision without a command");
-        assert_eq!(oracle.check_setpoints(&setpoint(2, 10)).len(), 1, "an older value");
+        assert_eq!(
+            oracle.check_setpoints(&BTreeMap::new()).len(),
+            1,
+            "no setpoint"
+        );
+        assert_eq!(
+            oracle.check_setpoints(&setpoint(3, 11)).len(),
+            2,
+            "a revision without a command"
+        );
+        assert_eq!(
+            oracle.check_setpoints(&setpoint(2, 10)).len(),
+            1,
+            "an older value"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Checks that no device was controlled by two nodes at once. The inputs are the devices' own log of accesses and the segment grants.
+//! Checks that no device was controlled by two nodes at once. The inputs are the devices' own log
+//! of accesses and the segment grants.
 //!
 //! ```text
 //! epoch 4, lab-a:  claim  write  write |
@@ -6,17 +7,19 @@
 //! epoch 4, lab-a:                      |               claim           harmless: the fence rejects it
 //! epoch 4, lab-a:                      |                      write    violation: epoch 4 after epoch 5
 //! ```
-//! A device with a fence register logs the epoch of each write, so its log alone shows a violation. A stale write is a violation even if
-//! the fence rejected it, because other devices have no fence. A device without a fence logs only the sender. Its senders must then appear
-//! in the order of the grants.
+//! A device with a fence register logs the epoch of each write, so its log alone shows a violation.
+//! A stale write is a violation even if the fence rejected it, because other devices have no fence.
+//! A device without a fence logs only the sender. Its senders must then appear in the order of the
+//! grants.
 //!
-//! A connection to a single-connection device counts as a claim without an epoch, so a former owner that keeps polling such a device is out
-//! of order. This module does no I/O.
+//! A connection to a single-connection device counts as a claim without an epoch, so a former owner
+//! that keeps polling such a device is out of order. This module does no I/O.
 
 use std::collections::BTreeMap;
 
-/// How much later than its reported time a grant may have happened. That time is the sum of two numbers, each truncated to whole
-/// milliseconds. In a planned handover, the owner releases the segment and is replaced within one millisecond.
+/// How much later than its reported time a grant may have happened. That time is the sum of two
+/// numbers, each truncated to whole milliseconds. In a planned handover, the owner releases the
+/// segment and is replaced within one millisecond.
 const GRANT_ROUNDING_NS: i64 = 2_000_000;
 
 /// A write, fence claim or connection that reached a device.
@@ -31,7 +34,8 @@ pub struct DeviceAccess {
     pub node: String,
     /// The epoch that was claimed on the same connection. For a claim, the epoch that it claims.
     pub epoch: Option<u64>,
-    /// Whether the access only claims the device's fence. A late claim is not a violation, but a stale write after a newer claim is.
+    /// Whether the access only claims the device's fence. A late claim is not a violation, but a
+    /// stale write after a newer claim is.
     pub claim: bool,
     /// A description for error messages.
     pub description: String,
@@ -45,7 +49,8 @@ pub struct SegmentGrant {
     pub epoch: u64,
     /// The new owner.
     pub owner: String,
-    /// The time in nanoseconds, by the same clock as the accesses. `None` if the nodes' clocks cannot be trusted.
+    /// The time in nanoseconds, by the same clock as the accesses. `None` if the nodes' clocks
+    /// cannot be trusted.
     pub at_ns: Option<i64>,
 }
 
@@ -58,21 +63,42 @@ pub fn find_violations(accesses: &[DeviceAccess], grants: &[SegmentGrant]) -> Ve
     }
     let mut violations = Vec::new();
     for accesses in devices.values() {
-        let segment = accesses.first().map_or("", |access| access.segment.as_str());
-        let mut grants: Vec<&SegmentGrant> = grants.iter().filter(|grant| grant.segment == segment).collect();
+        let segment = accesses
+            .first()
+            .map_or("", |access| access.segment.as_str());
+        let mut grants: Vec<&SegmentGrant> = grants
+            .iter()
+            .filter(|grant| grant.segment == segment)
+            .collect();
         grants.sort_by_key(|grant| grant.epoch);
         violations.extend(stale_writes(accesses));
         violations.extend(shared_epochs(accesses));
-        violations.extend(accesses.iter().filter_map(|access| ungranted_epoch(access, &grants)));
+        violations.extend(
+            accesses
+                .iter()
+                .filter_map(|access| ungranted_epoch(access, &grants)),
+        );
         violations.extend(out_of_order_senders(accesses, &grants));
-        violations.extend(accesses.iter().filter_map(|access| write_after_next_grant(access, &grants)));
+        violations.extend(
+            accesses
+                .iter()
+                .filter_map(|access| write_after_next_grant(access, &grants)),
+        );
     }
     violations
 }
 
 fn describe(access: &DeviceAccess) -> String {
-    let epoch = access.epoch.map_or_else(|| "no epoch".to_owned(), |epoch| format!("epoch {epoch}"));
-    format!("{}: {} by {} under {epoch} at {} ms", access.device, access.description, access.node, access.at_ns / 1_000_000)
+    let epoch = access
+        .epoch
+        .map_or_else(|| "no epoch".to_owned(), |epoch| format!("epoch {epoch}"));
+    format!(
+        "{}: {} by {} under {epoch} at {} ms",
+        access.device,
+        access.description,
+        access.node,
+        access.at_ns / 1_000_000
+    )
 }
 
 /// Checks that no write follows an access with a newer epoch.
@@ -82,7 +108,13 @@ fn stale_writes(accesses: &[&DeviceAccess]) -> Vec<String> {
     for access in accesses.iter().filter(|access| access.epoch.is_some()) {
         match newest {
             Some(newest) if access.epoch < newest.epoch => {
-                violations.extend((!access.claim).then(|| format!("{}; it was preceded by {}", describe(access), describe(newest))));
+                violations.extend((!access.claim).then(|| {
+                    format!(
+                        "{}; it was preceded by {}",
+                        describe(access),
+                        describe(newest)
+                    )
+                }));
             }
             _ => newest = Some(access),
         }
@@ -98,7 +130,11 @@ fn shared_epochs(accesses: &[&DeviceAccess]) -> Vec<String> {
         let Some(epoch) = access.epoch else { continue };
         let first = holders.entry(epoch).or_insert(access);
         if first.node != access.node {
-            violations.push(format!("{}; the same epoch was used in {}", describe(access), describe(first)));
+            violations.push(format!(
+                "{}; the same epoch was used in {}",
+                describe(access),
+                describe(first)
+            ));
         }
     }
     violations
@@ -110,24 +146,37 @@ fn ungranted_epoch(access: &DeviceAccess, grants: &[&SegmentGrant]) -> Option<St
     let grant = grants.iter().find(|grant| grant.epoch == epoch);
     match grant {
         Some(grant) if grant.owner == access.node => None,
-        Some(grant) => Some(format!("{}; the epoch was granted to {}", describe(access), grant.owner)),
-        None => Some(format!("{}; that epoch was never granted", describe(access))),
+        Some(grant) => Some(format!(
+            "{}; the epoch was granted to {}",
+            describe(access),
+            grant.owner
+        )),
+        None => Some(format!(
+            "{}; that epoch was never granted",
+            describe(access)
+        )),
     }
 }
 
-/// Checks that accesses without an epoch follow the order of the grants. Each access is attributed to the earliest possible grant, which is
-/// the most lenient choice for the accesses that follow.
+/// Checks that accesses without an epoch follow the order of the grants. Each access is attributed
+/// to the earliest possible grant, which is the most lenient choice for the accesses that follow.
 fn out_of_order_senders(accesses: &[&DeviceAccess], grants: &[&SegmentGrant]) -> Vec<String> {
     let mut remaining = grants.iter().copied().peekable();
     let mut violations = Vec::new();
     for access in accesses.iter().filter(|access| access.epoch.is_none()) {
         let before = remaining.clone();
-        while remaining.peek().is_some_and(|grant| grant.owner != access.node) {
+        while remaining
+            .peek()
+            .is_some_and(|grant| grant.owner != access.node)
+        {
             remaining.next();
         }
         if remaining.peek().is_none() {
             let candidates: Vec<&str> = before.clone().map(|grant| grant.owner.as_str()).collect();
-            violations.push(format!("{}; at this point only {candidates:?} could own the segment", describe(access)));
+            violations.push(format!(
+                "{}; at this point only {candidates:?} could own the segment",
+                describe(access)
+            ));
             remaining = before;
         }
     }
@@ -139,12 +188,28 @@ fn write_after_next_grant(access: &DeviceAccess, grants: &[&SegmentGrant]) -> Op
     if access.claim {
         return None;
     }
-    let grants_before = |time_ns: i64| grants.iter().filter(move |grant| grant.at_ns.is_some_and(|at_ns| at_ns < time_ns));
+    let grants_before = |time_ns: i64| {
+        grants
+            .iter()
+            .filter(move |grant| grant.at_ns.is_some_and(|at_ns| at_ns < time_ns))
+    };
     let latest = grants_before(access.at_ns - GRANT_ROUNDING_NS).max_by_key(|grant| grant.epoch)?;
-    let may_own = || grants_before(access.at_ns).any(|grant| grant.epoch >= latest.epoch && grant.owner == access.node);
-    let is_owner = access.epoch.map_or_else(may_own, |epoch| epoch >= latest.epoch);
+    let may_own = || {
+        grants_before(access.at_ns)
+            .any(|grant| grant.epoch >= latest.epoch && grant.owner == access.node)
+    };
+    let is_owner = access
+        .epoch
+        .map_or_else(may_own, |epoch| epoch >= latest.epoch);
     let late_ms = (access.at_ns - latest.at_ns?) / 1_000_000;
-    (!is_owner).then(|| format!("{}; epoch {} had been granted to {} {late_ms} ms before", describe(access), latest.epoch, latest.owner))
+    (!is_owner).then(|| {
+        format!(
+            "{}; epoch {} had been granted to {} {late_ms} ms before",
+            describe(access),
+            latest.epoch,
+            latest.owner
+        )
+    })
 }
 
 #[cfg(test)]

@@ -14,14 +14,23 @@ pub fn service(client: &Client) -> AlarmServiceClient<Channel> {
     AlarmServiceClient::new(client.channel())
 }
 
-/// Returns the alarms with the given paths. If `paths` is empty, returns all alarms that are not in their normal state.
+/// Returns the alarms with the given paths. If `paths` is empty, returns all alarms that are not in
+/// their normal state.
 ///
 /// # Errors
 /// Fails if the node does not respond.
 pub async fn alarms(client: &Client, paths: &[&str]) -> anyhow::Result<Vec<v1::AlarmStatus>> {
     let alarms = paths.iter().map(|path| (*path).to_owned()).collect();
-    let request = v1::ListAlarmsRequest { all: !paths.is_empty(), alarms, ..Default::default() };
-    Ok(service(client).list_alarms(request).await?.into_inner().alarms)
+    let request = v1::ListAlarmsRequest {
+        all: !paths.is_empty(),
+        alarms,
+        ..Default::default()
+    };
+    Ok(service(client)
+        .list_alarms(request)
+        .await?
+        .into_inner()
+        .alarms)
 }
 
 /// Returns one alarm, whatever its state.
@@ -29,7 +38,11 @@ pub async fn alarms(client: &Client, paths: &[&str]) -> anyhow::Result<Vec<v1::A
 /// # Errors
 /// Fails if the node does not respond or has no such alarm.
 pub async fn alarm(client: &Client, path: &str) -> anyhow::Result<v1::AlarmStatus> {
-    alarms(client, &[path]).await?.into_iter().next().with_context(|| format!("no alarm {path}"))
+    alarms(client, &[path])
+        .await?
+        .into_iter()
+        .next()
+        .with_context(|| format!("no alarm {path}"))
 }
 
 /// Returns the whole journal, newest entry first.
@@ -40,17 +53,28 @@ pub async fn journal(client: &Client) -> anyhow::Result<Vec<v1::AlarmJournalEntr
     journal_after(client, 0).await
 }
 
-/// Returns the journal entries after entry `number`, newest first. The site retains only the last 10,000 entries, so a long test reads them
-/// incrementally.
+/// Returns the journal entries after entry `number`, newest first. The site retains only the last
+/// 10,000 entries, so a long test reads them incrementally.
 ///
 /// # Errors
 /// Fails if the node does not respond.
-pub async fn journal_after(client: &Client, number: u64) -> anyhow::Result<Vec<v1::AlarmJournalEntry>> {
+pub async fn journal_after(
+    client: &Client,
+    number: u64,
+) -> anyhow::Result<Vec<v1::AlarmJournalEntry>> {
     let mut entries: Vec<v1::AlarmJournalEntry> = Vec::new();
     loop {
         let before = entries.last().map_or(0, |entry| entry.number);
-        let request = v1::ListAlarmJournalRequest { limit: PAGE_SIZE, alarm: String::new(), before };
-        let page = service(client).list_alarm_journal(request).await?.into_inner().entries;
+        let request = v1::ListAlarmJournalRequest {
+            limit: PAGE_SIZE,
+            alarm: String::new(),
+            before,
+        };
+        let page = service(client)
+            .list_alarm_journal(request)
+            .await?
+            .into_inner()
+            .entries;
         let is_last = page.last().is_none_or(|oldest| oldest.number <= number);
         entries.extend(page.into_iter().filter(|entry| entry.number > number));
         if is_last {
@@ -65,5 +89,8 @@ pub async fn journal_after(client: &Client, number: u64) -> anyhow::Result<Vec<v
 /// Fails if the node does not respond.
 pub async fn raised_paths(client: &Client) -> anyhow::Result<Vec<String>> {
     let entries = journal(client).await?.into_iter().rev();
-    Ok(entries.filter(|entry| entry.transition == "RAISED").map(|entry| entry.alarm).collect())
+    Ok(entries
+        .filter(|entry| entry.transition == "RAISED")
+        .map(|entry| entry.alarm)
+        .collect())
 }

@@ -1,4 +1,5 @@
-//! Helpers for sites with authentication. They initialize the site and create users and tokens through the command line, as an admin would.
+//! Helpers for sites with authentication. They initialize the site and create users and tokens
+//! through the command line, as an admin would.
 
 use crate::harness::cli::{CliOutput, Program};
 use crate::{Cluster, Lab, Setup};
@@ -20,12 +21,16 @@ pub struct Token {
 }
 
 impl Cluster {
-    /// Like [`Cluster::start`], with authentication on. The client of each node uses TLS and authenticates as [`ADMIN`].
+    /// Like [`Cluster::start`], with authentication on. The client of each node uses TLS and
+    /// authenticates as [`ADMIN`].
     ///
     /// # Errors
     /// Fails if a process exits or the cluster does not settle.
     pub async fn start_with_auth(count: usize) -> anyhow::Result<Self> {
-        Setup::new(count, Lab::for_nodes(count)?).with_auth().start().await
+        Setup::new(count, Lab::for_nodes(count)?)
+            .with_auth()
+            .start()
+            .await
     }
 
     /// Like [`Cluster::initialize`], with authentication on.
@@ -33,11 +38,19 @@ impl Cluster {
     /// # Errors
     /// Fails if a node rejects a step or gets no session.
     pub async fn initialize_with_auth(&mut self) -> anyhow::Result<()> {
-        self.run_on_admin_socket(0, &["cluster", "init", "--closed", "--admin", ADMIN]).await?.with_code(0)?;
+        self.run_on_admin_socket(0, &["cluster", "init", "--closed", "--admin", ADMIN])
+            .await?
+            .with_code(0)?;
         let to = self.nodes[0].peers.to_string();
         for node in 1..self.nodes.len() {
-            let code = self.run_on_admin_socket(0, &["cluster", "invite", "--json"]).await?.with_code(0)?.text("code")?;
-            self.run_on_admin_socket(node, &["cluster", "join", "--to", &to, "--code", &code]).await?.with_code(0)?;
+            let code = self
+                .run_on_admin_socket(0, &["cluster", "invite", "--json"])
+                .await?
+                .with_code(0)?
+                .text("code")?;
+            self.run_on_admin_socket(node, &["cluster", "join", "--to", &to, "--code", &code])
+                .await?
+                .with_code(0)?;
         }
         self.use_credentials()?;
         self.wait_for_sessions().await
@@ -61,7 +74,13 @@ impl Cluster {
     /// # Errors
     /// Fails if no node is running or the node has no certificate.
     pub fn ca(&self) -> anyhow::Result<String> {
-        let path = self.nodes.iter().find(|node| node.is_running()).context("no node is running")?.data_dir().join("keys/ca.crt");
+        let path = self
+            .nodes
+            .iter()
+            .find(|node| node.is_running())
+            .context("no node is running")?
+            .data_dir()
+            .join("keys/ca.crt");
         std::fs::read_to_string(&path).with_context(|| path.display().to_string())
     }
 
@@ -77,8 +96,12 @@ impl Cluster {
     /// Fails if there is no token.
     pub fn token_of(&self, name: &str) -> anyhow::Result<String> {
         let file: toml::Table = std::fs::read_to_string(self.credentials_path(name))?.parse()?;
-        let token = file.get("site").and_then(|sites| sites.get(0)?.get("token")?.as_str());
-        Ok(token.with_context(|| format!("{name} has no token"))?.to_owned())
+        let token = file
+            .get("site")
+            .and_then(|sites| sites.get(0)?.get("token")?.as_str());
+        Ok(token
+            .with_context(|| format!("{name} has no token"))?
+            .to_owned())
     }
 
     /// Returns the token of [`ADMIN`].
@@ -94,7 +117,10 @@ impl Cluster {
     /// # Errors
     /// Fails if the binary has not been built.
     pub fn cli_for(&self, name: &str) -> anyhow::Result<Program> {
-        Ok(Program::under_test()?.with_env("LABKEEPER_CREDENTIALS", &self.credentials_path(name).display().to_string()))
+        Ok(Program::under_test()?.with_env(
+            "LABKEEPER_CREDENTIALS",
+            &self.credentials_path(name).display().to_string(),
+        ))
     }
 
     /// Runs a command as [`ADMIN`], with all nodes as endpoints.
@@ -109,8 +135,14 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the program cannot be started or times out.
-    pub async fn run_on_admin_socket(&self, node: usize, args: &[&str]) -> anyhow::Result<CliOutput> {
-        self.cli_for(ADMIN)?.run(&self.nodes[node].admin_sock().display().to_string(), args).await
+    pub async fn run_on_admin_socket(
+        &self,
+        node: usize,
+        args: &[&str],
+    ) -> anyhow::Result<CliOutput> {
+        self.cli_for(ADMIN)?
+            .run(&self.nodes[node].admin_sock().display().to_string(), args)
+            .await
     }
 
     /// Creates a user with the password [`PASSWORD`].
@@ -119,7 +151,11 @@ impl Cluster {
     /// Fails if the site rejects the request.
     pub async fn add_user(&self, name: &str, grants: &[&str]) -> anyhow::Result<()> {
         self.cli_for(ADMIN)?
-            .run_with_input(&self.endpoints(), &[&["user", "add", name], grants].concat(), PASSWORD)
+            .run_with_input(
+                &self.endpoints(),
+                &[&["user", "add", name], grants].concat(),
+                PASSWORD,
+            )
             .await?
             .with_code(0)
             .map(drop)
@@ -132,7 +168,13 @@ impl Cluster {
     pub async fn log_in(&self, name: &str) -> anyhow::Result<Program> {
         let cli = self.cli_for(name)?;
         let fingerprint = self.fingerprint()?;
-        cli.run_with_input(&self.endpoints(), &["login", name, "--fingerprint", &fingerprint], PASSWORD).await?.with_code(0)?;
+        cli.run_with_input(
+            &self.endpoints(),
+            &["login", name, "--fingerprint", &fingerprint],
+            PASSWORD,
+        )
+        .await?
+        .with_code(0)?;
         Ok(cli)
     }
 
@@ -141,7 +183,9 @@ impl Cluster {
     /// # Errors
     /// Fails if there is no certificate.
     pub fn fingerprint(&self) -> anyhow::Result<String> {
-        Ok(labkeeper_keys::Ca::from_pem(&self.ca()?)?.fingerprint().to_string())
+        Ok(labkeeper_keys::Ca::from_pem(&self.ca()?)?
+            .fingerprint()
+            .to_string())
     }
 
     /// Creates a token that belongs to the site, not to a user.
@@ -149,7 +193,13 @@ impl Cluster {
     /// # Errors
     /// Fails if the site rejects the request.
     pub async fn create_token(&self, label: &str, grants: &[&str]) -> anyhow::Result<Token> {
-        let output = self.run_as_admin(&[&["token", "create", "--site", "--json", label], grants].concat()).await?.with_code(0)?;
-        Ok(Token { id: output.text("id")?, secret: output.text("token")? })
+        let output = self
+            .run_as_admin(&[&["token", "create", "--site", "--json", label], grants].concat())
+            .await?
+            .with_code(0)?;
+        Ok(Token {
+            id: output.text("id")?,
+            secret: output.text("token")?,
+        })
     }
 }

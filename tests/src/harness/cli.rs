@@ -1,4 +1,5 @@
-//! Runs the `labkeeper` command line as a user or script would, and captures its exit code, stdout and stderr.
+//! Runs the `labkeeper` command line as a user or script would, and captures its exit code, stdout
+//! and stderr.
 
 use crate::harness::process::program;
 use anyhow::Context as _;
@@ -7,7 +8,8 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 
-/// Timeout for one command. It is twice the longest wait that a test requests (10 s), to allow for a busy host.
+/// Timeout for one command. It is twice the longest wait that a test requests (10 s), to allow for
+/// a busy host.
 pub(crate) const RUN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The result of one run of the command line.
@@ -46,7 +48,10 @@ impl CliOutput {
     /// # Errors
     /// Fails if the key is missing or its value is not a string.
     pub fn text(&self, key: &str) -> anyhow::Result<String> {
-        Ok(self.json()?[key].as_str().with_context(|| format!("no {key}: {self:#?}"))?.to_owned())
+        Ok(self.json()?[key]
+            .as_str()
+            .with_context(|| format!("no {key}: {self:#?}"))?
+            .to_owned())
     }
 
     /// Checks that the command failed and that stderr contains `message`.
@@ -54,12 +59,16 @@ impl CliOutput {
     /// # Errors
     /// Fails if the command succeeded or printed a different error.
     pub fn expect_error(self, message: &str) -> anyhow::Result<Self> {
-        anyhow::ensure!(self.code != 0 && self.err.contains(message), "expected an error containing {message:?}\n{self:#?}");
+        anyhow::ensure!(
+            self.code != 0 && self.err.contains(message),
+            "expected an error containing {message:?}\n{self:#?}"
+        );
         Ok(self)
     }
 }
 
-/// Runs `labkeeper ARGS...` against the nodes at `endpoints`. If `endpoints` is empty, the program uses its default.
+/// Runs `labkeeper ARGS...` against the nodes at `endpoints`. If `endpoints` is empty, the program
+/// uses its default.
 ///
 /// # Errors
 /// Fails if the program cannot be started or times out.
@@ -81,7 +90,10 @@ impl Program {
     /// # Errors
     /// Fails if it has not been built.
     pub fn under_test() -> anyhow::Result<Self> {
-        Ok(Self { path: program()?, environment: Vec::new() })
+        Ok(Self {
+            path: program()?,
+            environment: Vec::new(),
+        })
     }
 
     /// Adds an environment variable.
@@ -91,16 +103,26 @@ impl Program {
         self
     }
 
-    /// Builds the command. It does not inherit the endpoints and credentials of the user who runs the tests.
+    /// Builds the command. It does not inherit the endpoints and credentials of the user who runs
+    /// the tests.
     #[must_use]
     pub fn command(&self, endpoints: &str, args: &[&str]) -> tokio::process::Command {
         let mut command = tokio::process::Command::new(&self.path);
-        for key in ["LABKEEPER_ENDPOINTS", "LABKEEPER_TOKEN", "LABKEEPER_TOKEN_FILE", "LABKEEPER_CA_FILE", "LABKEEPER_ZONE"] {
+        for key in [
+            "LABKEEPER_ENDPOINTS",
+            "LABKEEPER_TOKEN",
+            "LABKEEPER_TOKEN_FILE",
+            "LABKEEPER_CA_FILE",
+            "LABKEEPER_ZONE",
+        ] {
             command.env_remove(key);
         }
         // This path is below a regular file, so it does not exist and cannot be created.
         command.env("LABKEEPER_CREDENTIALS", self.path.join("credentials.toml"));
-        command.args(args).envs(self.environment.iter().map(|(key, value)| (key, value))).kill_on_drop(true);
+        command
+            .args(args)
+            .envs(self.environment.iter().map(|(key, value)| (key, value)))
+            .kill_on_drop(true);
         if !endpoints.is_empty() {
             command.env("LABKEEPER_ENDPOINTS", endpoints);
         }
@@ -119,16 +141,38 @@ impl Program {
     ///
     /// # Errors
     /// Fails if the program cannot be started or times out.
-    pub async fn run_with_input(&self, endpoints: &str, args: &[&str], input: &str) -> anyhow::Result<CliOutput> {
-        let mut child = self.command(endpoints, args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    pub async fn run_with_input(
+        &self,
+        endpoints: &str,
+        args: &[&str],
+        input: &str,
+    ) -> anyhow::Result<CliOutput> {
+        let mut child = self
+            .command(endpoints, args)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()?;
         // The program may exit without reading its input.
-        let _ = child.stdin.take().context("stdin is not piped")?.write_all(input.as_bytes()).await;
+        let _ = child
+            .stdin
+            .take()
+            .context("stdin is not piped")?
+            .write_all(input.as_bytes())
+            .await;
         let output = child.wait_with_output();
         let line = args.join(" ");
-        let Output { status, stdout, stderr } =
-            tokio::time::timeout(RUN_TIMEOUT, output).await.with_context(|| format!("`labkeeper {line}` timed out"))??;
+        let Output {
+            status,
+            stdout,
+            stderr,
+        } = tokio::time::timeout(RUN_TIMEOUT, output)
+            .await
+            .with_context(|| format!("`labkeeper {line}` timed out"))??;
         Ok(CliOutput {
-            code: status.code().with_context(|| format!("`labkeeper {line}` was killed: {status}"))?,
+            code: status
+                .code()
+                .with_context(|| format!("`labkeeper {line}` was killed: {status}"))?,
             line,
             out: String::from_utf8(stdout)?,
             err: String::from_utf8(stderr)?,

@@ -4,8 +4,8 @@
 //! start: plant -> nodes -> init the first -> the others join -> site apply -> settled
 //! finish: check for panics -> kill all processes, remove the directory
 //! ```
-//! A test must end with [`Cluster::finish`]. If the cluster is dropped without that call, the test has failed: the tail of each log is
-//! printed and the directory is kept.
+//! A test must end with [`Cluster::finish`]. If the cluster is dropped without that call, the test
+//! has failed: the tail of each log is printed and the directory is kept.
 
 use crate::harness::client::Client;
 use crate::harness::lab::Lab;
@@ -50,7 +50,10 @@ impl Cluster {
     /// # Errors
     /// Fails if a process exits or the cluster does not settle.
     pub async fn without_faults(count: usize) -> anyhow::Result<Self> {
-        Setup::new(count, Lab::for_nodes(count)?).with_long_lease().start().await
+        Setup::new(count, Lab::for_nodes(count)?)
+            .with_long_lease()
+            .start()
+            .await
     }
 
     /// Starts a cluster of `count` nodes with a custom lab.
@@ -70,24 +73,49 @@ impl Cluster {
     }
 
     /// Wraps the parts that [`crate::harness::setup::Setup`] has started.
-    pub(crate) fn assemble(nodes: Vec<Node>, plant: Plant, lab: Lab, network: Option<Network>, dir: TempDir) -> Self {
-        Self { nodes, plant, network, lab, dir, finished: false }
+    pub(crate) fn assemble(
+        nodes: Vec<Node>,
+        plant: Plant,
+        lab: Lab,
+        network: Option<Network>,
+        dir: TempDir,
+    ) -> Self {
+        Self {
+            nodes,
+            plant,
+            network,
+            lab,
+            dir,
+            finished: false,
+        }
     }
 
-    /// Initializes the site on the first node, joins the other nodes, and waits until each has a session. Segments that are configured
-    /// afterwards go directly to their home nodes.
+    /// Initializes the site on the first node, joins the other nodes, and waits until each has a
+    /// session. Segments that are configured afterwards go directly to their home nodes.
     ///
     /// # Errors
     /// Fails if a node rejects a step or gets no session.
     pub async fn initialize(&mut self) -> anyhow::Result<()> {
         let first = self.nodes.first().context("the cluster has no nodes")?;
-        first.client.cluster().init_cluster(v1::InitClusterRequest {}).await?;
+        first
+            .client
+            .cluster()
+            .init_cluster(v1::InitClusterRequest {})
+            .await?;
         let to = first.peers.to_string();
         for (earlier_nodes, node) in self.nodes.iter().enumerate().skip(1) {
-            let stage = join(&node.client, &to).await.with_context(|| format!("joining {}", node.name))?;
-            // The number of voters is kept odd, and is at most seven. Version 0.1 made every node a voter.
-            let is_0_1 = node.runs_other_program() && first.client.status().await?.newest_level == 0;
-            let expected = if (earlier_nodes % 2 == 0 && earlier_nodes < 7) || is_0_1 { "voter" } else { "learner" };
+            let stage = join(&node.client, &to)
+                .await
+                .with_context(|| format!("joining {}", node.name))?;
+            // The number of voters is kept odd, and is at most seven. Version 0.1 made every node a
+            // voter.
+            let is_0_1 =
+                node.runs_other_program() && first.client.status().await?.newest_level == 0;
+            let expected = if (earlier_nodes % 2 == 0 && earlier_nodes < 7) || is_0_1 {
+                "voter"
+            } else {
+                "learner"
+            };
             ensure!(stage == expected, "{} joined as {stage:?}", node.name);
         }
         self.wait_for_sessions().await
@@ -98,7 +126,9 @@ impl Cluster {
         let first = &self.nodes[0].client;
         wait::until("every node to have a session", wait::SOON, || async {
             let nodes = first.status().await?.nodes;
-            let without_session = nodes.iter().find(|node| !node.session.is_some_and(|session| session.alive));
+            let without_session = nodes
+                .iter()
+                .find(|node| !node.session.is_some_and(|session| session.alive));
             without_session.map_or(Ok(()), |node| bail!("{} has no session", node.name))
         })
         .await
@@ -110,31 +140,45 @@ impl Cluster {
     /// Fails if the site rejects it.
     pub async fn apply(&self) -> anyhow::Result<()> {
         let site = self.site_file().display().to_string();
-        self.run_as_admin(&["site", "apply", &site, "--yes"]).await?.with_code(0)?;
+        self.run_as_admin(&["site", "apply", &site, "--yes"])
+            .await?
+            .with_code(0)?;
         Ok(())
     }
 
-    /// Waits until all nodes have the same site configuration. A node without one has no segments or tags, and so appears settled.
+    /// Waits until all nodes have the same site configuration. A node without one has no segments
+    /// or tags, and so appears settled.
     pub(crate) async fn wait_for_same_site_version(&self) -> anyhow::Result<()> {
-        wait::until("every node to have the site configuration", wait::SOON, || async {
-            let mut versions = Vec::new();
-            for node in &self.nodes {
-                versions.push(node.client.status().await?.site_version);
-            }
-            ensure!(versions.iter().min() == versions.iter().max(), "the versions are {versions:?}");
-            Ok(())
-        })
+        wait::until(
+            "every node to have the site configuration",
+            wait::SOON,
+            || async {
+                let mut versions = Vec::new();
+                for node in &self.nodes {
+                    versions.push(node.client.status().await?.site_version);
+                }
+                ensure!(
+                    versions.iter().min() == versions.iter().max(),
+                    "the versions are {versions:?}"
+                );
+                Ok(())
+            },
+        )
         .await
     }
 
-    /// Waits until all running nodes agree on the leader, every segment has an owner, and every readable tag has good quality on every
-    /// running node.
+    /// Waits until all running nodes agree on the leader, every segment has an owner, and every
+    /// readable tag has good quality on every running node.
     ///
     /// # Errors
     /// Fails on timeout.
     pub async fn wait_settled(&self) -> anyhow::Result<()> {
-        // A restarted node replays up to 20,000 entries, which takes a debug build ten seconds on an idle host.
-        wait::until("the cluster to settle", 2 * wait::SOON, || self.ensure_settled()).await
+        // A restarted node replays up to 20,000 entries, which takes a debug build ten seconds on
+        // an idle host.
+        wait::until("the cluster to settle", 2 * wait::SOON, || {
+            self.ensure_settled()
+        })
+        .await
     }
 
     /// Checks once what [`Self::wait_settled`] waits for. It reads all tags from every node.
@@ -144,18 +188,30 @@ impl Cluster {
     pub async fn ensure_settled(&self) -> anyhow::Result<()> {
         let leader = &self.nodes[self.find_leader().await?].name;
         for node in self.nodes.iter().filter(|node| node.is_running()) {
-            check_settled(&node.client, leader).await.with_context(|| node.name.clone())?;
+            check_settled(&node.client, leader)
+                .await
+                .with_context(|| node.name.clone())?;
         }
         Ok(())
     }
 
-    /// Waits until no node lists another as unreachable. Nodes probe each other twice a second, and a new site can settle before the first
-    /// probe.
+    /// Waits until no node lists another as unreachable. Nodes probe each other twice a second, and
+    /// a new site can settle before the first probe.
     pub(crate) async fn wait_for_peer_contact(&self) -> anyhow::Result<()> {
         wait::until("every node to reach its peers", wait::SOON, || async {
             for node in &self.nodes {
-                let unreachable = node.client.status().await?.nodes.into_iter().find(|other| other.role() == v1::NodeRole::Unreachable);
-                ensure!(unreachable.is_none(), "{} has not reached {unreachable:?}", node.name);
+                let unreachable = node
+                    .client
+                    .status()
+                    .await?
+                    .nodes
+                    .into_iter()
+                    .find(|other| other.role() == v1::NodeRole::Unreachable);
+                ensure!(
+                    unreachable.is_none(),
+                    "{} has not reached {unreachable:?}",
+                    node.name
+                );
             }
             Ok(())
         })
@@ -170,28 +226,54 @@ impl Cluster {
         wait::until("a leader", wait::SOON, || self.find_leader()).await
     }
 
-    /// Finds the node that reports itself as leader in the highest term. A node that was frozen may still claim to lead an old term.
+    /// Finds the node that reports itself as leader in the highest term. A node that was frozen may
+    /// still claim to lead an old term.
     async fn find_leader(&self) -> anyhow::Result<usize> {
         let mut statuses = Vec::new();
-        for (index, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.is_running()) {
+        for (index, node) in self
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(_, node)| node.is_running())
+        {
             // A frozen node does not respond. Skip it and query the others.
-            let Ok(response) = tokio::time::timeout(Duration::from_millis(500), node.client.status()).await else { continue };
+            let Ok(response) =
+                tokio::time::timeout(Duration::from_millis(500), node.client.status()).await
+            else {
+                continue;
+            };
             statuses.extend(response.ok().map(|status| (index, status)));
         }
-        let highest_term = statuses.iter().map(|(_, status)| status.term).max().unwrap_or(0);
+        let highest_term = statuses
+            .iter()
+            .map(|(_, status)| status.term)
+            .max()
+            .unwrap_or(0);
         let is_leader = |(index, status): &&(usize, v1::GetClusterStatusResponse)| {
             let name = &self.nodes[*index].name;
             status.term == highest_term
                 && status.leader == *name
-                && status.nodes.iter().any(|n| n.name == *name && n.role() == v1::NodeRole::Leader)
+                && status
+                    .nodes
+                    .iter()
+                    .any(|n| n.name == *name && n.role() == v1::NodeRole::Leader)
         };
         let describe = || {
             statuses
                 .iter()
-                .map(|(index, s)| format!("{} reports leader {:?} in term {}", self.nodes[*index].name, s.leader, s.term))
+                .map(|(index, s)| {
+                    format!(
+                        "{} reports leader {:?} in term {}",
+                        self.nodes[*index].name, s.leader, s.term
+                    )
+                })
                 .collect::<Vec<_>>()
         };
-        statuses.iter().find(is_leader).map(|(index, _)| *index).with_context(|| format!("{:?}", describe()))
+        statuses
+            .iter()
+            .find(is_leader)
+            .map(|(index, _)| *index)
+            .with_context(|| format!("{:?}", describe()))
     }
 
     /// Returns whether `node` is the current leader, according to the nodes that respond.
@@ -205,7 +287,9 @@ impl Cluster {
     /// Fails if there is no leader or no other running node.
     pub async fn follower(&self) -> anyhow::Result<usize> {
         let leader = self.leader().await?;
-        (0..self.nodes.len()).find(|index| *index != leader && self.nodes[*index].is_running()).context("no follower is running")
+        (0..self.nodes.len())
+            .find(|index| *index != leader && self.nodes[*index].is_running())
+            .context("no follower is running")
     }
 
     /// Returns the index of the node that owns `segment`, according to the leader.
@@ -221,11 +305,28 @@ impl Cluster {
     /// # Errors
     /// Fails on timeout.
     pub async fn wait_segments_at_home(&self) -> anyhow::Result<()> {
-        wait::until("every segment to return to its home node", 2 * wait::SOON, || async {
-            let status = self.nodes[self.find_leader().await?].client.status().await?;
-            let not_on_home_node = status.segments.iter().find(|segment| segment.owner != segment.home);
-            not_on_home_node.map_or(Ok(()), |segment| bail!("{} is owned by {:?}, not by {}", segment.name, segment.owner, segment.home))
-        })
+        wait::until(
+            "every segment to return to its home node",
+            2 * wait::SOON,
+            || async {
+                let status = self.nodes[self.find_leader().await?]
+                    .client
+                    .status()
+                    .await?;
+                let not_on_home_node = status
+                    .segments
+                    .iter()
+                    .find(|segment| segment.owner != segment.home);
+                not_on_home_node.map_or(Ok(()), |segment| {
+                    bail!(
+                        "{} is owned by {:?}, not by {}",
+                        segment.name,
+                        segment.owner,
+                        segment.home
+                    )
+                })
+            },
+        )
         .await?;
         self.wait_settled().await
     }
@@ -233,7 +334,12 @@ impl Cluster {
     /// Returns clients for all nodes except `node`.
     #[must_use]
     pub fn clients_except(&self, node: usize) -> Vec<Client> {
-        self.nodes.iter().enumerate().filter(|(index, _)| *index != node).map(|(_, node)| node.client.clone()).collect()
+        self.nodes
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| *index != node)
+            .map(|(_, node)| node.client.clone())
+            .collect()
     }
 
     /// Returns the index of the segment's owner and its epoch, according to the leader.
@@ -242,26 +348,43 @@ impl Cluster {
     /// Fails if the segment gets no owner in time.
     pub async fn owner_and_epoch(&self, segment: &str) -> anyhow::Result<(usize, u64)> {
         wait::until(&format!("an owner of {segment}"), wait::SOON, || async {
-            let status = self.nodes[self.find_leader().await?].client.status().await?;
-            let found = status.segments.into_iter().find(|s| s.name == segment).with_context(|| format!("no segment {segment}"))?;
+            let status = self.nodes[self.find_leader().await?]
+                .client
+                .status()
+                .await?;
+            let found = status
+                .segments
+                .into_iter()
+                .find(|s| s.name == segment)
+                .with_context(|| format!("no segment {segment}"))?;
             let owner = self.nodes.iter().position(|node| node.name == found.owner);
-            Ok((owner.with_context(|| format!("owner {:?}", found.owner))?, found.epoch))
+            Ok((
+                owner.with_context(|| format!("owner {:?}", found.owner))?,
+                found.epoch,
+            ))
         })
         .await
     }
 
-    /// Returns the source address of a node's connections to the devices, if the test requested a network.
+    /// Returns the source address of a node's connections to the devices, if the test requested a
+    /// network.
     #[must_use]
     pub fn field_address(&self, node: usize) -> Option<IpAddr> {
-        self.network.as_ref().map(|network| network.field_address(node))
+        self.network
+            .as_ref()
+            .map(|network| network.field_address(node))
     }
 
-    /// Sends a setpoint with retries. The same request, with the same id, goes to each node in turn until one succeeds, starting with node
-    /// `first`.
+    /// Sends a setpoint with retries. The same request, with the same id, goes to each node in turn
+    /// until one succeeds, starting with node `first`.
     ///
     /// # Errors
     /// Fails if no node accepts the request in time.
-    pub async fn set(&self, first: usize, request: v1::SetSetpointRequest) -> anyhow::Result<v1::Command> {
+    pub async fn set(
+        &self,
+        first: usize,
+        request: v1::SetSetpointRequest,
+    ) -> anyhow::Result<v1::Command> {
         set_anywhere(&self.clients(), first, request).await
     }
 
@@ -277,12 +400,24 @@ impl Cluster {
     /// Fails on timeout.
     pub async fn wait_applied(&self, log_index: u64) -> anyhow::Result<()> {
         for node in self.nodes.iter().filter(|node| node.is_running()) {
-            wait::until(&format!("{} to apply {log_index}", node.name), wait::SOON, || async {
-                let status = node.client.status().await?;
-                let own_status = status.nodes.iter().find(|n| n.name == node.name).context("the node is missing from its own status")?;
-                ensure!(own_status.applied_index >= log_index, "{}", own_status.applied_index);
-                Ok(())
-            })
+            wait::until(
+                &format!("{} to apply {log_index}", node.name),
+                wait::SOON,
+                || async {
+                    let status = node.client.status().await?;
+                    let own_status = status
+                        .nodes
+                        .iter()
+                        .find(|n| n.name == node.name)
+                        .context("the node is missing from its own status")?;
+                    ensure!(
+                        own_status.applied_index >= log_index,
+                        "{}",
+                        own_status.applied_index
+                    );
+                    Ok(())
+                },
+            )
             .await?;
         }
         Ok(())
@@ -291,7 +426,11 @@ impl Cluster {
     /// Returns the gRPC addresses of all nodes, in the format that the command line expects.
     #[must_use]
     pub fn endpoints(&self) -> String {
-        self.nodes.iter().map(|node| node.grpc.address().to_string()).collect::<Vec<_>>().join(",")
+        self.nodes
+            .iter()
+            .map(|node| node.grpc.address().to_string())
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Returns the path of the site file.
@@ -319,7 +458,11 @@ impl Cluster {
     pub fn finish(mut self) -> anyhow::Result<()> {
         self.plant.process().ensure_no_panic()?;
         for node in &self.nodes {
-            ensure!(!node.log().contains("panicked at"), "{} panicked", node.name);
+            ensure!(
+                !node.log().contains("panicked at"),
+                "{} panicked",
+                node.name
+            );
         }
         self.finished = true;
         Ok(())
@@ -334,28 +477,44 @@ impl Drop for Cluster {
                 print_tail(&node.name, &node.log());
             }
             print_tail("sim", &self.plant.process().log());
-            eprintln_test(&format!("logs and data are kept in {}", self.dir.path().display()));
+            eprintln_test(&format!(
+                "logs and data are kept in {}",
+                self.dir.path().display()
+            ));
         }
     }
 }
 
 fn print_tail(name: &str, log: &str) {
     let lines: Vec<&str> = log.lines().collect();
-    eprintln_test(&format!("--- {name}, end of log:\n{}", lines[lines.len().saturating_sub(25)..].join("\n")));
+    eprintln_test(&format!(
+        "--- {name}, end of log:\n{}",
+        lines[lines.len().saturating_sub(25)..].join("\n")
+    ));
 }
 
-#[expect(clippy::print_stderr, reason = "the test runner shows what a failed test printed")]
+#[expect(
+    clippy::print_stderr,
+    reason = "the test runner shows what a failed test printed"
+)]
 fn eprintln_test(text: &str) {
     eprintln!("{text}");
 }
 
-/// Joins the node behind `client` to the site of the node at `to`. Returns its final role: "voter" or "learner".
+/// Joins the node behind `client` to the site of the node at `to`. Returns its final role: "voter"
+/// or "learner".
 ///
 /// # Errors
 /// Fails if the join is rejected.
 pub async fn join(client: &Client, to: &str) -> anyhow::Result<String> {
-    let mut progress =
-        client.cluster().join_cluster(v1::JoinClusterRequest { to: to.to_owned(), ..Default::default() }).await?.into_inner();
+    let mut progress = client
+        .cluster()
+        .join_cluster(v1::JoinClusterRequest {
+            to: to.to_owned(),
+            ..Default::default()
+        })
+        .await?
+        .into_inner();
     let mut stage = String::new();
     while let Some(step) = progress.next().await {
         stage = step?.stage;
@@ -367,30 +526,52 @@ pub async fn join(client: &Client, to: &str) -> anyhow::Result<String> {
 ///
 /// # Errors
 /// Fails if no node accepts the request in time.
-pub async fn set_anywhere(clients: &[Client], first: usize, request: v1::SetSetpointRequest) -> anyhow::Result<v1::Command> {
+pub async fn set_anywhere(
+    clients: &[Client],
+    first: usize,
+    request: v1::SetSetpointRequest,
+) -> anyhow::Result<v1::Command> {
     let attempt = std::cell::Cell::new(first);
-    wait::until(&format!("a response to {} {}", request.id, request.tag), 2 * wait::SOON, || {
-        let client = &clients[attempt.get() % clients.len()];
-        attempt.set(attempt.get() + 1);
-        let request = request.clone();
-        async move {
-            // Shorter than the client's own timeout, so that a killed node does not use up the whole deadline.
-            let response = tokio::time::timeout(Duration::from_secs(3), client.set(request)).await?;
-            response.map_err(|status| anyhow::anyhow!("{status}"))
-        }
-    })
+    wait::until(
+        &format!("a response to {} {}", request.id, request.tag),
+        2 * wait::SOON,
+        || {
+            let client = &clients[attempt.get() % clients.len()];
+            attempt.set(attempt.get() + 1);
+            let request = request.clone();
+            async move {
+                // Shorter than the client's own timeout, so that a killed node does not use up the
+                // whole deadline.
+                let response =
+                    tokio::time::timeout(Duration::from_secs(3), client.set(request)).await?;
+                response.map_err(|status| anyhow::anyhow!("{status}"))
+            }
+        },
+    )
     .await
 }
 
 async fn check_settled(client: &Client, leader: &str) -> anyhow::Result<()> {
     let status = client.status().await?;
-    ensure!(status.leader == leader, "the leader is {:?}, not {leader:?}", status.leader);
+    ensure!(
+        status.leader == leader,
+        "the leader is {:?}, not {leader:?}",
+        status.leader
+    );
     for segment in &status.segments {
         ensure!(!segment.owner.is_empty(), "{} has no owner", segment.name);
     }
     for reading in client.readings("**").await? {
-        let quality = reading.sample.as_ref().map_or(Quality::Unspecified, v1::Sample::quality);
-        ensure!(quality == Quality::Good, "{} is {}", reading.tag, quality.as_str_name());
+        let quality = reading
+            .sample
+            .as_ref()
+            .map_or(Quality::Unspecified, v1::Sample::quality);
+        ensure!(
+            quality == Quality::Good,
+            "{} is {}",
+            reading.tag,
+            quality.as_str_name()
+        );
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
-//! Checks the backward compatibility of public interfaces. An interface is listed as reviewable lines of text: one for each method, field,
-//! route, flag, key, error code and metric. Each release stores its lists in `tests/released/VERSION/promises`, and every later build must
-//! still produce all of those lines.
+//! Checks the backward compatibility of public interfaces. An interface is listed as reviewable
+//! lines of text: one for each method, field, route, flag, key, error code and metric. Each release
+//! stores its lists in `tests/released/VERSION/promises`, and every later build must still produce
+//! all of those lines.
 //!
 //! `LABKEEPER_PIN=DIR` writes the current lists to DIR instead, for the next release.
 
@@ -30,10 +31,19 @@ pub fn check_against_releases(name: &str, current: &InterfaceLines) -> anyhow::R
     for release in std::fs::read_dir(root().join("tests/released"))? {
         let path = release?.path().join("promises").join(name);
         if path.exists() {
-            let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-            let missing: Vec<&str> = text.lines().filter(|line| !current.contains(*line)).collect();
+            let text =
+                std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+            let missing: Vec<&str> = text
+                .lines()
+                .filter(|line| !current.contains(*line))
+                .collect();
             let remedy = "clients depend on these: restore them, and add new items alongside";
-            ensure!(missing.is_empty(), "removed or changed since {}: {remedy}\n  {}", path.display(), missing.join("\n  "));
+            ensure!(
+                missing.is_empty(),
+                "removed or changed since {}: {remedy}\n  {}",
+                path.display(),
+                missing.join("\n  ")
+            );
             releases_checked += 1;
         }
     }
@@ -41,14 +51,20 @@ pub fn check_against_releases(name: &str, current: &InterfaceLines) -> anyhow::R
     Ok(())
 }
 
-/// Adds the path of every key in a JSON document to `lines`, including keys in nested arrays and objects. Does not descend into the keys in
-/// `opaque`, whose values are user-defined.
+/// Adds the path of every key in a JSON document to `lines`, including keys in nested arrays and
+/// objects. Does not descend into the keys in `opaque`, whose values are user-defined.
 pub fn json_keys(value: &Value, prefix: &str, opaque: &[&str], lines: &mut InterfaceLines) {
     match value {
-        Value::Array(items) => items.iter().for_each(|item| json_keys(item, prefix, opaque, lines)),
+        Value::Array(items) => items
+            .iter()
+            .for_each(|item| json_keys(item, prefix, opaque, lines)),
         Value::Object(map) => {
             for (key, value) in map {
-                let prefix = if prefix.ends_with(' ') { format!("{prefix}{key}") } else { format!("{prefix}.{key}") };
+                let prefix = if prefix.ends_with(' ') {
+                    format!("{prefix}{key}")
+                } else {
+                    format!("{prefix}.{key}")
+                };
                 if !opaque.contains(&key.as_str()) {
                     json_keys(value, &prefix, opaque, lines);
                 }
@@ -81,8 +97,12 @@ pub fn protobuf_lines(set: &[u8]) -> anyhow::Result<InterfaceLines> {
                 ));
             }
         }
-        file.message_type.iter().for_each(|message| add_message_lines(message, "", &mut lines));
-        file.enum_type.iter().for_each(|enumeration| add_enum_lines(enumeration, "", &mut lines));
+        file.message_type
+            .iter()
+            .for_each(|message| add_message_lines(message, "", &mut lines));
+        file.enum_type
+            .iter()
+            .for_each(|enumeration| add_enum_lines(enumeration, "", &mut lines));
     }
     Ok(lines)
 }
@@ -90,27 +110,50 @@ pub fn protobuf_lines(set: &[u8]) -> anyhow::Result<InterfaceLines> {
 fn add_message_lines(message: &DescriptorProto, prefix: &str, lines: &mut InterfaceLines) {
     let name = format!("{prefix}{}", message.name());
     for field in &message.field {
-        let label = if field.label() == Label::Repeated { "repeated " } else { "" };
+        let label = if field.label() == Label::Repeated {
+            "repeated "
+        } else {
+            ""
+        };
         let kind = match field.r#type() {
             Type::Message | Type::Enum => short_name(field.type_name()).to_owned(),
-            scalar => scalar.as_str_name().trim_start_matches("TYPE_").to_lowercase(),
+            scalar => scalar
+                .as_str_name()
+                .trim_start_matches("TYPE_")
+                .to_lowercase(),
         };
-        lines.insert(format!("{name} {} = {}: {label}{kind}", field.number(), field.name()));
+        lines.insert(format!(
+            "{name} {} = {}: {label}{kind}",
+            field.number(),
+            field.name()
+        ));
     }
     let name = format!("{name}.");
-    message.nested_type.iter().for_each(|message| add_message_lines(message, &name, lines));
-    message.enum_type.iter().for_each(|enumeration| add_enum_lines(enumeration, &name, lines));
+    message
+        .nested_type
+        .iter()
+        .for_each(|message| add_message_lines(message, &name, lines));
+    message
+        .enum_type
+        .iter()
+        .for_each(|enumeration| add_enum_lines(enumeration, &name, lines));
 }
 
 fn add_enum_lines(enumeration: &EnumDescriptorProto, prefix: &str, lines: &mut InterfaceLines) {
     for value in &enumeration.value {
-        lines.insert(format!("{prefix}{} {} = {}", enumeration.name(), value.number(), value.name()));
+        lines.insert(format!(
+            "{prefix}{} {} = {}",
+            enumeration.name(),
+            value.number(),
+            value.name()
+        ));
     }
 }
 
 /// Returns a type name without Labkeeper's own package prefix.
 fn short_name(name: &str) -> &str {
-    name.trim_start_matches(".labkeeper.v1.").trim_start_matches('.')
+    name.trim_start_matches(".labkeeper.v1.")
+        .trim_start_matches('.')
 }
 
 #[cfg(test)]
@@ -123,6 +166,9 @@ mod tests {
         let mut lines = InterfaceLines::new();
         let document = json!([{ "a": [{ "b": null }], "c": { "d": 1 }, "site": { "mine": 2 } }]);
         json_keys(&document, "get ", &["site"], &mut lines);
-        assert_eq!(lines.into_iter().collect::<Vec<_>>(), ["get a", "get a.b", "get c", "get c.d", "get site"]);
+        assert_eq!(
+            lines.into_iter().collect::<Vec<_>>(),
+            ["get a", "get a.b", "get c", "get c.d", "get site"]
+        );
     }
 }

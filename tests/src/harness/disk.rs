@@ -1,4 +1,5 @@
-//! Disks for fault injection: a small one that can fill up, a slow one, and one that can hang. All of them need root.
+//! Disks for fault injection: a small one that can fill up, a slow one, and one that can hang. All
+//! of them need root.
 
 use anyhow::{Context as _, bail, ensure};
 use rustix::fs::{major, minor, stat, statvfs};
@@ -6,11 +7,12 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// The space that [`SmallDisk::fill`] leaves free. A node writes this much within seconds, so it runs out of space during normal work.
+/// The space that [`SmallDisk::fill`] leaves free. A node writes this much within seconds, so it
+/// runs out of space during normal work.
 const FREE_AFTER_FILL_BYTES: u64 = 256 << 10;
 
-/// The free space that is left when a disk is shrunk. It exceeds the amount that a node writes in the meantime, because the kernel refuses
-/// to shrink a file system below the space in use.
+/// The free space that is left when a disk is shrunk. It exceeds the amount that a node writes in
+/// the meantime, because the kernel refuses to shrink a file system below the space in use.
 const SLACK_BYTES: u64 = 16 << 20;
 
 /// An in-memory file system that is unmounted on drop.
@@ -27,8 +29,21 @@ impl SmallDisk {
     /// Fails if the mount fails.
     pub fn mount(mount_point: &Path, mib: u32) -> anyhow::Result<Self> {
         std::fs::create_dir_all(mount_point)?;
-        run("mount", &["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs", &mount_point.display().to_string()])?;
-        Ok(Self { mount_point: mount_point.to_path_buf(), mib })
+        run(
+            "mount",
+            &[
+                "-t",
+                "tmpfs",
+                "-o",
+                &format!("size={mib}m"),
+                "tmpfs",
+                &mount_point.display().to_string(),
+            ],
+        )?;
+        Ok(Self {
+            mount_point: mount_point.to_path_buf(),
+            mib,
+        })
     }
 
     /// Fills all but 256 KiB of the disk with a file of zeros.
@@ -38,11 +53,15 @@ impl SmallDisk {
     pub fn fill(&self) -> anyhow::Result<()> {
         let free = statvfs(&self.mount_point)?;
         let bytes = (free.f_bavail * free.f_frsize).saturating_sub(FREE_AFTER_FILL_BYTES);
-        std::fs::write(self.mount_point.join("ballast"), vec![0; usize::try_from(bytes)?])?;
+        std::fs::write(
+            self.mount_point.join("ballast"),
+            vec![0; usize::try_from(bytes)?],
+        )?;
         Ok(())
     }
 
-    /// Fills the disk completely, whatever its size: shrinks it to slightly more than its contents, then fills the rest.
+    /// Fills the disk completely, whatever its size: shrinks it to slightly more than its contents,
+    /// then fills the rest.
     ///
     /// # Errors
     /// Fails if the remount or the write fails.
@@ -50,9 +69,19 @@ impl SmallDisk {
         let disk = statvfs(&self.mount_point)?;
         let bytes = (disk.f_blocks - disk.f_bfree) * disk.f_frsize + SLACK_BYTES;
         if bytes < disk.f_blocks * disk.f_frsize {
-            run("mount", &["-o", &format!("remount,size={bytes}"), &self.mount_point.display().to_string()])?;
+            run(
+                "mount",
+                &[
+                    "-o",
+                    &format!("remount,size={bytes}"),
+                    &self.mount_point.display().to_string(),
+                ],
+            )?;
         }
-        let mut ballast = std::fs::File::options().create(true).append(true).open(self.mount_point.join("ballast"))?;
+        let mut ballast = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.mount_point.join("ballast"))?;
         match std::io::copy(&mut std::io::repeat(0), &mut ballast) {
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull => Ok(()),
             other => bail!("filling {}: {other:?}", self.mount_point.display()),
@@ -64,7 +93,14 @@ impl SmallDisk {
     /// # Errors
     /// Fails if the remount fails.
     pub fn grow(&self) -> anyhow::Result<()> {
-        run("mount", &["-o", &format!("remount,size={}m", 10 * self.mib), &self.mount_point.display().to_string()])
+        run(
+            "mount",
+            &[
+                "-o",
+                &format!("remount,size={}m", 10 * self.mib),
+                &self.mount_point.display().to_string(),
+            ],
+        )
     }
 }
 
@@ -75,16 +111,18 @@ impl Drop for SmallDisk {
     }
 }
 
-/// The size of a [`LoopDisk`]: twice the 4 GiB of free space below which `doctor` warns. The image is sparse.
+/// The size of a [`LoopDisk`]: twice the 4 GiB of free space below which `doctor` warns. The image
+/// is sparse.
 const LOOP_BYTES: u64 = 8 << 30;
 
 /// Waits until its standard input is closed, then thaws and unmounts the file system at `$0`.
-const CLEAN_UP: &str = r#"read -r _; mountpoint -q "$0" || exit; fsfreeze --unfreeze "$0"; umount --lazy "$0""#;
+const CLEAN_UP: &str =
+    r#"read -r _; mountpoint -q "$0" || exit; fsfreeze --unfreeze "$0"; umount --lazy "$0""#;
 
 /// An ext4 file system on a loop device, which can be frozen.
 ///
-/// A process that writes to a frozen file system cannot be killed. A separate process therefore thaws and unmounts it when this value is
-/// dropped, and also when the test is killed.
+/// A process that writes to a frozen file system cannot be killed. A separate process therefore
+/// thaws and unmounts it when this value is dropped, and also when the test is killed.
 #[derive(Debug)]
 pub struct LoopDisk {
     mount_point: PathBuf,
@@ -105,7 +143,8 @@ impl LoopDisk {
         Ok(())
     }
 
-    /// Mounts an empty file system at the new directory `mount_point`. The image is stored next to that directory.
+    /// Mounts an empty file system at the new directory `mount_point`. The image is stored next to
+    /// that directory.
     ///
     /// # Errors
     /// Fails if this host does not allow loop mounts.
@@ -114,11 +153,24 @@ impl LoopDisk {
         let path = mount_point.display().to_string();
         std::fs::create_dir(mount_point)?;
         std::fs::File::create(&image)?.set_len(LOOP_BYTES)?;
-        run("mkfs.ext4", &["-q", "-N", "16384", "-E", "lazy_journal_init=1", &image])?;
-        // The cleaner gets its own process group, so that a signal to the test's group does not kill it.
+        run(
+            "mkfs.ext4",
+            &["-q", "-N", "16384", "-E", "lazy_journal_init=1", &image],
+        )?;
+        // The cleaner gets its own process group, so that a signal to the test's group does not
+        // kill it.
         let mut cleaner = Command::new("sh");
-        cleaner.args(["-c", CLEAN_UP, &path]).process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        let disk = Self { mount_point: mount_point.to_path_buf(), cleaner: cleaner.spawn()?, is_frozen: false };
+        cleaner
+            .args(["-c", CLEAN_UP, &path])
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
+        let disk = Self {
+            mount_point: mount_point.to_path_buf(),
+            cleaner: cleaner.spawn()?,
+            is_frozen: false,
+        };
         run("mount", &["-o", "loop,noinit_itable", &image, &path])?;
         Ok(disk)
     }
@@ -145,7 +197,13 @@ impl LoopDisk {
                 "{} is not mounted",
                 self.mount_point.display()
             );
-            run("fsfreeze", &[if frozen { "--freeze" } else { "--unfreeze" }, &self.mount_point.display().to_string()])?;
+            run(
+                "fsfreeze",
+                &[
+                    if frozen { "--freeze" } else { "--unfreeze" },
+                    &self.mount_point.display().to_string(),
+                ],
+            )?;
             self.is_frozen = frozen;
         }
         Ok(())
@@ -164,16 +222,24 @@ impl Drop for LoopDisk {
 /// # Errors
 /// Fails with the program's stderr if it does not succeed.
 pub fn run(program: &str, args: &[&str]) -> anyhow::Result<()> {
-    let output = Command::new(program).args(args).output().with_context(|| format!("starting {program}"))?;
-    ensure!(output.status.success(), "{program} {args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    let output = Command::new(program)
+        .args(args)
+        .output()
+        .with_context(|| format!("starting {program}"))?;
+    ensure!(
+        output.status.success(),
+        "{program} {args:?}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(())
 }
 
 /// The root of the cgroup v1 controller that throttles block I/O.
 const BLKIO_CGROUPS: &str = "/sys/fs/cgroup/blkio";
 
-/// Limits a process's disk writes per second. The kernel's block layer enforces the limit, so `fdatasync` takes as long as on a disk that
-/// is really that slow. Dropping this value removes the limit.
+/// Limits a process's disk writes per second. The kernel's block layer enforces the limit, so
+/// `fdatasync` takes as long as on a disk that is really that slow. Dropping this value removes the
+/// limit.
 #[derive(Debug)]
 pub struct SlowDisk {
     group: PathBuf,
@@ -185,8 +251,16 @@ impl SlowDisk {
     /// # Errors
     /// Fails with the reason if it cannot.
     pub fn allowed() -> anyhow::Result<()> {
-        ensure!(rustix::process::geteuid().is_root(), "a slow disk needs root");
-        ensure!(Path::new(BLKIO_CGROUPS).join("blkio.throttle.write_iops_device").exists(), "this host has no {BLKIO_CGROUPS}");
+        ensure!(
+            rustix::process::geteuid().is_root(),
+            "a slow disk needs root"
+        );
+        ensure!(
+            Path::new(BLKIO_CGROUPS)
+                .join("blkio.throttle.write_iops_device")
+                .exists(),
+            "this host has no {BLKIO_CGROUPS}"
+        );
         Ok(())
     }
 
@@ -197,9 +271,14 @@ impl SlowDisk {
     pub fn slow_down(pid: u32, path: &Path, writes_per_s: u32) -> anyhow::Result<Self> {
         Self::allowed()?;
         let disk = whole_disk(path)?;
-        let slow = Self { group: Path::new(BLKIO_CGROUPS).join(format!("labkeeper-test-{pid}")) };
+        let slow = Self {
+            group: Path::new(BLKIO_CGROUPS).join(format!("labkeeper-test-{pid}")),
+        };
         std::fs::create_dir_all(&slow.group)?;
-        std::fs::write(slow.group.join("blkio.throttle.write_iops_device"), format!("{disk} {writes_per_s}"))?;
+        std::fs::write(
+            slow.group.join("blkio.throttle.write_iops_device"),
+            format!("{disk} {writes_per_s}"),
+        )?;
         std::fs::write(slow.group.join("cgroup.procs"), pid.to_string())?;
         Ok(slow)
     }
@@ -207,7 +286,8 @@ impl SlowDisk {
 
 impl Drop for SlowDisk {
     fn drop(&mut self) {
-        // Only an empty cgroup can be removed. Moving a process out fails only if it has already exited.
+        // Only an empty cgroup can be removed. Moving a process out fails only if it has already
+        // exited.
         let members = std::fs::read_to_string(self.group.join("cgroup.procs")).unwrap_or_default();
         for pid in members.lines() {
             let _ = std::fs::write(Path::new(BLKIO_CGROUPS).join("cgroup.procs"), pid);
@@ -216,7 +296,8 @@ impl Drop for SlowDisk {
     }
 }
 
-/// Returns `MAJOR:MINOR` of the disk that contains `path`. Limits apply to whole disks, not to partitions.
+/// Returns `MAJOR:MINOR` of the disk that contains `path`. Limits apply to whole disks, not to
+/// partitions.
 fn whole_disk(path: &Path) -> anyhow::Result<String> {
     let device = stat(path)?.st_dev;
     let number = format!("{}:{}", major(device), minor(device));
@@ -227,5 +308,7 @@ fn whole_disk(path: &Path) -> anyhow::Result<String> {
     if !block.join("partition").exists() {
         return Ok(number);
     }
-    Ok(std::fs::read_to_string(block.join("../dev"))?.trim().to_owned())
+    Ok(std::fs::read_to_string(block.join("../dev"))?
+        .trim()
+        .to_owned())
 }

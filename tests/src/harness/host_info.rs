@@ -11,15 +11,27 @@ use std::time::{Duration, Instant};
 pub fn describe() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let value = |text: &str, key: &str| {
-        let line = text.lines().find(|line| line.starts_with(key)).unwrap_or_default();
-        line.split_once(':').map(|(_, value)| value.trim().to_owned()).unwrap_or_default()
+        let line = text
+            .lines()
+            .find(|line| line.starts_with(key))
+            .unwrap_or_default();
+        line.split_once(':')
+            .map(|(_, value)| value.trim().to_owned())
+            .unwrap_or_default()
     };
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
-    let (cpu, memory) = (value(&read("/proc/cpuinfo"), "model name"), value(&read("/proc/meminfo"), "MemTotal"));
-    format!("{cores} cores of {cpu}, {memory} memory, Linux {}", read("/proc/sys/kernel/osrelease").trim())
+    let (cpu, memory) = (
+        value(&read("/proc/cpuinfo"), "model name"),
+        value(&read("/proc/meminfo"), "MemTotal"),
+    );
+    format!(
+        "{cores} cores of {cpu}, {memory} memory, Linux {}",
+        read("/proc/sys/kernel/osrelease").trim()
+    )
 }
 
-/// Returns the one-minute load average. If it exceeds the number of cores, timings mostly reflect other processes.
+/// Returns the one-minute load average. If it exceeds the number of cores, timings mostly reflect
+/// other processes.
 #[must_use]
 pub fn load_average() -> String {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
@@ -29,11 +41,17 @@ pub fn load_average() -> String {
 /// Returns the file system type of a directory.
 #[must_use]
 pub fn file_system(dir: &Path) -> String {
-    let output = Command::new("stat").args(["-f", "-c", "%T"]).arg(dir).output();
-    output.map(|o| String::from_utf8_lossy(&o.stdout).trim().to_owned()).unwrap_or_default()
+    let output = Command::new("stat")
+        .args(["-f", "-c", "%T"])
+        .arg(dir)
+        .output();
+    output
+        .map(|o| String::from_utf8_lossy(&o.stdout).trim().to_owned())
+        .unwrap_or_default()
 }
 
-/// Measures the median time to append 4 KiB and sync it to disk. Any durable system pays this for each flush.
+/// Measures the median time to append 4 KiB and sync it to disk. Any durable system pays this for
+/// each flush.
 ///
 /// # Errors
 /// Fails if the directory is not writable.

@@ -31,10 +31,14 @@ impl Lab {
     /// Wraps the text of a site file, and leaves its device addresses unchanged.
     #[must_use]
     pub fn from_toml(text: String) -> Self {
-        Self { text, ports: Vec::new() }
+        Self {
+            text,
+            ports: Vec::new(),
+        }
     }
 
-    /// Returns three segments whose homes are the first three nodes. Each has a register bank: `bank-cryo`, `bank-furnace`, `bank-vacuum`.
+    /// Returns three segments whose homes are the first three nodes. Each has a register bank:
+    /// `bank-cryo`, `bank-furnace`, `bank-vacuum`.
     ///
     /// # Errors
     /// Fails if there is no free port.
@@ -49,32 +53,44 @@ impl Lab {
     pub fn for_nodes(nodes: usize) -> anyhow::Result<Self> {
         let mut lab = Self::empty();
         for (index, segment) in ["cryo", "furnace", "vacuum"].into_iter().enumerate() {
-            lab = lab.segment(segment, &node_name(index % nodes)).bank(segment, &format!("bank-{segment}"))?;
+            lab = lab
+                .segment(segment, &node_name(index % nodes))
+                .bank(segment, &format!("bank-{segment}"))?;
         }
         Ok(lab)
     }
 
-    /// Returns the lab for chaos scenarios: [`Lab::standard`] with fence registers on two of its three devices, so that those log the epoch
-    /// of each write. Segments fail back after one second, so every scenario starts from the same state.
+    /// Returns the lab for chaos scenarios: [`Lab::standard`] with fence registers on two of its
+    /// three devices, so that those log the epoch of each write. Segments fail back after one
+    /// second, so every scenario starts from the same state.
     ///
     /// # Errors
     /// Fails if there is no free port.
     pub fn for_chaos() -> anyhow::Result<Self> {
         let lab = Self::standard()?.with_failback("1s");
-        Ok(lab.device_key("bank-cryo", FENCE).device_key("bank-furnace", FENCE))
+        Ok(lab
+            .device_key("bank-cryo", FENCE)
+            .device_key("bank-furnace", FENCE))
     }
 
-    /// Sets how long a home node must be up before its segments fail back to it, for example "30s" or "off".
+    /// Sets how long a home node must be up before its segments fail back to it, for example "30s"
+    /// or "off".
     #[must_use]
     pub fn with_failback(mut self, failback: &str) -> Self {
-        self.text = self.text.replacen("[site]\n", &format!("[site]\nfailback = \"{failback}\"\n"), 1);
+        self.text = self.text.replacen(
+            "[site]\n",
+            &format!("[site]\nfailback = \"{failback}\"\n"),
+            1,
+        );
         self
     }
 
     /// Replaces the response timeout of 300 ms in the devices that were added so far.
     #[must_use]
     pub fn with_device_timeout(mut self, timeout: &str) -> Self {
-        self.text = self.text.replace("timeout = \"300ms\"", &format!("timeout = \"{timeout}\""));
+        self.text = self
+            .text
+            .replace("timeout = \"300ms\"", &format!("timeout = \"{timeout}\""));
         self
     }
 
@@ -86,8 +102,9 @@ impl Lab {
         self
     }
 
-    /// Returns the demo lab (`deploy/demo`), on ports reserved for this test. It has a chiller, a furnace, a vacuum stand and
-    /// more, with simulated physics. Its home nodes are the first three nodes.
+    /// Returns the demo lab (`deploy/demo`), on ports reserved for this test. It has a chiller, a
+    /// furnace, a vacuum stand and more, with simulated physics. Its home nodes are the first three
+    /// nodes.
     ///
     /// # Errors
     /// Fails if the file is missing or there is no free port.
@@ -101,7 +118,10 @@ impl Lab {
     /// # Errors
     /// Fails if the file is missing or there is no free port.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        Self::on_reserved_ports(&std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?)
+        Self::on_reserved_ports(
+            &std::fs::read_to_string(path)
+                .with_context(|| format!("reading {}", path.display()))?,
+        )
     }
 
     /// Wraps the text of a site file, and moves its devices to ports reserved for this test.
@@ -131,11 +151,13 @@ impl Lab {
     /// Adds a segment with the given home node.
     #[must_use]
     pub fn segment(self, name: &str, home: &str) -> Self {
-        self.text(&format!("\n[segments.{name}]\ndescription = \"{name} hall\"\nhome = \"{home}\"\n"))
+        self.text(&format!(
+            "\n[segments.{name}]\ndescription = \"{name} hall\"\nhome = \"{home}\"\n"
+        ))
     }
 
-    /// Adds a register bank, a device that reads back what was written to it. Its tags are `s00`.. (u32), `gain` (f32, 0 to 100 mV),
-    /// `ready` (bool) and `level` (u16, read-only).
+    /// Adds a register bank, a device that reads back what was written to it. Its tags are `s00`..
+    /// (u32), `gain` (f32, 0 to 100 mV), `ready` (bool) and `level` (u16, read-only).
     ///
     /// # Errors
     /// Fails if there is no free port.
@@ -144,7 +166,11 @@ impl Lab {
         let mut tags = String::new();
         for n in 0..SETPOINTS {
             // Writing into a String cannot fail.
-            let _ = writeln!(tags, "s{n:02} = {{ register = \"holding:{}\", type = \"u32\", access = \"rw\", unit = \"counts\" }}", 2 * n);
+            let _ = writeln!(
+                tags,
+                "s{n:02} = {{ register = \"holding:{}\", type = \"u32\", access = \"rw\", unit = \"counts\" }}",
+                2 * n
+            );
         }
         let text = format!(
             r#"
@@ -179,12 +205,21 @@ verify = {{ readback = "gain", tolerance = 0.01, timeout = "2s" }}
     ///
     /// # Errors
     /// Fails if there is no free port.
-    pub fn device(self, segment: &str, device: &str, simulate: &str, tags: &str) -> anyhow::Result<Self> {
+    pub fn device(
+        self,
+        segment: &str,
+        device: &str,
+        simulate: &str,
+        tags: &str,
+    ) -> anyhow::Result<Self> {
         let port = Port::reserve()?;
         let address = port.address();
-        let keys =
-            format!("segment = \"{segment}\"\ndriver = \"modbus-tcp\"\naddress = \"{address}\"\npoll = \"100ms\"\ntimeout = \"300ms\"");
-        let text = format!("\n[devices.{device}]\n{keys}\nsimulate = \"{simulate}\"\n\n[devices.{device}.tags]\n{tags}");
+        let keys = format!(
+            "segment = \"{segment}\"\ndriver = \"modbus-tcp\"\naddress = \"{address}\"\npoll = \"100ms\"\ntimeout = \"300ms\""
+        );
+        let text = format!(
+            "\n[devices.{device}]\n{keys}\nsimulate = \"{simulate}\"\n\n[devices.{device}.tags]\n{tags}"
+        );
         Ok(self.text(&text).port(port))
     }
 
@@ -242,9 +277,21 @@ verify = {{ readback = "gain", tolerance = 0.01, timeout = "2s" }}
     /// Fails if the site file is not valid TOML.
     pub fn segments_of_devices(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let site: toml::Table = self.text.parse()?;
-        let devices = site.get("devices").and_then(toml::Value::as_table).into_iter().flatten();
-        let segment = |device: &toml::Value| device.get("segment").and_then(toml::Value::as_str).unwrap_or_default().to_owned();
-        Ok(devices.map(|(name, device)| (name.clone(), segment(device))).collect())
+        let devices = site
+            .get("devices")
+            .and_then(toml::Value::as_table)
+            .into_iter()
+            .flatten();
+        let segment = |device: &toml::Value| {
+            device
+                .get("segment")
+                .and_then(toml::Value::as_str)
+                .unwrap_or_default()
+                .to_owned()
+        };
+        Ok(devices
+            .map(|(name, device)| (name.clone(), segment(device)))
+            .collect())
     }
 
     /// Returns the site file with every device address mapped through `to`.
@@ -266,7 +313,11 @@ verify = {{ readback = "gain", tolerance = 0.01, timeout = "2s" }}
 
 /// Parses a device's `address` line.
 fn address(line: &str) -> Option<SocketAddr> {
-    line.strip_prefix("address = ")?.trim().trim_matches('"').parse().ok()
+    line.strip_prefix("address = ")?
+        .trim()
+        .trim_matches('"')
+        .parse()
+        .ok()
 }
 
 /// Returns the name of the n-th node of a test: `lab-a`, `lab-b`, ...

@@ -1,4 +1,5 @@
-//! Nemesis steps for the long-term operation of a site: rolling restarts, full disks, and nodes that leave and join.
+//! Nemesis steps for the long-term operation of a site: rolling restarts, full disks, and nodes
+//! that leave and join.
 
 use crate::harness::cluster::join;
 use crate::harness::disk::SmallDisk;
@@ -8,14 +9,20 @@ use crate::{Cluster, Node};
 use anyhow::{Context as _, ensure};
 use std::time::{Duration, Instant};
 
-/// The interval at which a disk is filled again. It covers four of a node's disk checks. During that time, the node releases its reserved
-/// disk space and continues.
+/// The interval at which a disk is filled again. It covers four of a node's disk checks. During
+/// that time, the node releases its reserved disk space and continues.
 const FILL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs `labkeeper` on a node's host, where it connects to that node.
 async fn labkeeper(cluster: &mut Cluster, index: usize, args: &str) -> anyhow::Result<()> {
-    let line = format!("{} labkeeper {args}", cluster.nodes[index].command_prefix().join(" "));
-    run_line(cluster, index, &line).await?.with_code(0).map(drop)
+    let line = format!(
+        "{} labkeeper {args}",
+        cluster.nodes[index].command_prefix().join(" ")
+    );
+    run_line(cluster, index, &line)
+        .await?
+        .with_code(0)
+        .map(drop)
 }
 
 pub(crate) async fn rolling_restart(cluster: &mut Cluster) -> anyhow::Result<()> {
@@ -25,7 +32,8 @@ pub(crate) async fn rolling_restart(cluster: &mut Cluster) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Consumes all space that is or becomes free, until the node exits with the disk-full error. Then restarts the node, as systemd would.
+/// Consumes all space that is or becomes free, until the node exits with the disk-full error. Then
+/// restarts the node, as systemd would.
 pub(crate) async fn run_out_of_disk(node: &mut Node, disk: &SmallDisk) -> anyhow::Result<()> {
     let started = Instant::now();
     let log_start = node.log().len();
@@ -34,7 +42,11 @@ pub(crate) async fn run_out_of_disk(node: &mut Node, disk: &SmallDisk) -> anyhow
         if let Ok(status) = node.process()?.wait_for_exit(FILL_INTERVAL).await {
             break status;
         }
-        ensure!(started.elapsed() < 4 * wait::SOON, "{} keeps running with a full disk", node.name);
+        ensure!(
+            started.elapsed() < 4 * wait::SOON,
+            "{} keeps running with a full disk",
+            node.name
+        );
     };
     ensure!(
         status.code() == Some(1) && node.log()[log_start..].contains("LAB1008"),
@@ -59,7 +71,9 @@ pub(crate) async fn rejoin(cluster: &mut Cluster, index: usize) -> anyhow::Resul
     std::fs::remove_dir_all(cluster.nodes[index].data_dir())?;
     cluster.nodes[index].start().await?;
     let to = cluster.nodes[cluster.leader().await?].peers.to_string();
-    join(&cluster.nodes[index].client, &to).await.with_context(|| format!("rejoining {name}"))?;
+    join(&cluster.nodes[index].client, &to)
+        .await
+        .with_context(|| format!("rejoining {name}"))?;
     let (leader, node_count) = (cluster.leader().await?, cluster.nodes.len());
     let client = &cluster.nodes[leader].client;
     wait::until("every node to be a voter", wait::SOON, || async {

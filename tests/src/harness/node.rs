@@ -1,4 +1,5 @@
-//! One node of a test: its configuration, its data directory, its process across restarts, and a client.
+//! One node of a test: its configuration, its data directory, its process across restarts, and a
+//! client.
 
 use crate::harness::client::Client;
 use crate::harness::clock::ClockFile;
@@ -12,7 +13,8 @@ use rustix::process::Signal;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-/// The services of a host that can hang: name look-ups, log output, and the disks of the history and the backups.
+/// The services of a host that can hang: name look-ups, log output, and the disks of the history
+/// and the backups.
 pub const HOST_SERVICES: [&str; 4] = ["names", "log", "history", "backup"];
 
 /// A node, whether or not its process is currently running.
@@ -52,7 +54,8 @@ struct ProcessLocation {
 }
 
 impl Node {
-    /// Writes the configuration of a node whose data is in its own directory below `dir`. Does not start the node.
+    /// Writes the configuration of a node whose data is in its own directory below `dir`. Does not
+    /// start the node.
     ///
     /// # Errors
     /// Fails if there is no free port or the configuration cannot be written.
@@ -60,12 +63,18 @@ impl Node {
         Self::prepare_at(NetworkLocation::loopback()?, name, dir, "*", "")
     }
 
-    /// Like [`Node::prepare`], at a given network location. `reach` selects the segments that the node can reach, and `extra_toml` is
-    /// appended to its configuration.
+    /// Like [`Node::prepare`], at a given network location. `reach` selects the segments that the
+    /// node can reach, and `extra_toml` is appended to its configuration.
     ///
     /// # Errors
     /// Fails if the configuration cannot be written.
-    pub fn prepare_at(location: NetworkLocation, name: &str, dir: &Path, reach: &str, extra_toml: &str) -> anyhow::Result<Self> {
+    pub fn prepare_at(
+        location: NetworkLocation,
+        name: &str,
+        dir: &Path,
+        reach: &str,
+        extra_toml: &str,
+    ) -> anyhow::Result<Self> {
         let mut node = Self::from_existing_config(location, name, dir)?;
         reach.clone_into(&mut node.reach);
         std::fs::write(&node.config, node.config_text(&dir.join(name), extra_toml))?;
@@ -76,8 +85,19 @@ impl Node {
     ///
     /// # Errors
     /// Fails if its addresses do not form valid URLs.
-    pub fn from_existing_config(location: NetworkLocation, name: &str, dir: &Path) -> anyhow::Result<Self> {
-        let NetworkLocation { first: grpc, second: http, listen, peers, command_prefix, pid } = location;
+    pub fn from_existing_config(
+        location: NetworkLocation,
+        name: &str,
+        dir: &Path,
+    ) -> anyhow::Result<Self> {
+        let NetworkLocation {
+            first: grpc,
+            second: http,
+            listen,
+            peers,
+            command_prefix,
+            pid,
+        } = location;
         let client = Client::new(grpc.address(), http.address())?;
         Ok(Self {
             name: name.to_owned(),
@@ -85,7 +105,11 @@ impl Node {
             http,
             peers,
             client,
-            location: ProcessLocation { listen, command_prefix, pid },
+            location: ProcessLocation {
+                listen,
+                command_prefix,
+                pid,
+            },
             clock: None,
             environment: Vec::new(),
             reach: "*".to_owned(),
@@ -118,14 +142,19 @@ impl Node {
         Ok(())
     }
 
-    /// Puts the data directory on a separate file system that the test can freeze. Call this before starting the node.
+    /// Puts the data directory on a separate file system that the test can freeze. Call this before
+    /// starting the node.
     ///
     /// # Errors
     /// Fails if this host does not allow loop mounts.
     pub fn use_loop_disk(&mut self) -> anyhow::Result<()> {
         let default_dir = format!("{:?}", self.data_dir());
         self.disk = Some(LoopDisk::mount(&self.config.with_extension("disk"))?);
-        let text = std::fs::read_to_string(&self.config)?.replacen(&default_dir, &format!("{:?}", self.data_dir()), 1);
+        let text = std::fs::read_to_string(&self.config)?.replacen(
+            &default_dir,
+            &format!("{:?}", self.data_dir()),
+            1,
+        );
         Ok(std::fs::write(&self.config, text)?)
     }
 
@@ -136,7 +165,10 @@ impl Node {
     pub fn set_disk_hung(&mut self, hung: bool) -> anyhow::Result<()> {
         match &mut self.disk {
             Some(disk) => disk.set_frozen(hung),
-            None if hung => bail!("{} has no separate disk: use `Setup::with_partial_faults`", self.name),
+            None if hung => bail!(
+                "{} has no separate disk: use `Setup::with_partial_faults`",
+                self.name
+            ),
             None => Ok(()),
         }
     }
@@ -176,7 +208,8 @@ impl Node {
         for service in HOST_SERVICES {
             let file = self.hang_dir().join(service);
             if hung.contains(&service) {
-                std::fs::write(file, "").context("services cannot hang: use `Setup::with_partial_faults`")?;
+                std::fs::write(file, "")
+                    .context("services cannot hang: use `Setup::with_partial_faults`")?;
             } else if file.exists() {
                 std::fs::remove_file(file)?;
             }
@@ -192,7 +225,10 @@ impl Node {
         match &self.apply_pause {
             Some(file) if paused => Ok(std::fs::write(file, "")?),
             Some(file) if file.exists() => Ok(std::fs::remove_file(file)?),
-            None if paused => bail!("{} cannot be paused: use `Setup::with_partial_faults`", self.name),
+            None if paused => bail!(
+                "{} cannot be paused: use `Setup::with_partial_faults`",
+                self.name
+            ),
             _ => Ok(()),
         }
     }
@@ -211,7 +247,11 @@ impl Node {
     /// Fails if the file cannot be rewritten.
     pub fn add_to_table(&self, table: &str, lines: &str) -> anyhow::Result<()> {
         let header = format!("[{table}]\n");
-        let text = std::fs::read_to_string(&self.config)?.replacen(&header, &format!("{header}{lines}\n"), 1);
+        let text = std::fs::read_to_string(&self.config)?.replacen(
+            &header,
+            &format!("{header}{lines}\n"),
+            1,
+        );
         Ok(std::fs::write(&self.config, text)?)
     }
 
@@ -225,7 +265,9 @@ impl Node {
     /// # Errors
     /// Fails if the node uses the host's clock.
     pub fn clock(&mut self) -> anyhow::Result<&mut ClockFile> {
-        self.clock.as_mut().with_context(|| format!("{} has no skewable clock", self.name))
+        self.clock
+            .as_mut()
+            .with_context(|| format!("{} has no skewable clock", self.name))
     }
 
     /// Returns a node.toml for this node with the given data directory, followed by `extra_toml`.
@@ -265,7 +307,10 @@ impl Node {
     /// Returns the data directory.
     #[must_use]
     pub fn data_dir(&self) -> PathBuf {
-        self.disk.as_ref().map_or_else(|| self.config.with_extension(""), |disk| disk.path().join("data"))
+        self.disk.as_ref().map_or_else(
+            || self.config.with_extension(""),
+            |disk| disk.path().join("data"),
+        )
     }
 
     /// Returns the path of `admin.sock`. Any process that can open it has admin permissions.
@@ -289,7 +334,12 @@ impl Node {
     /// Fails if the program cannot be started.
     pub fn launch(&mut self) -> anyhow::Result<()> {
         let config = self.config.display().to_string();
-        let environment: Vec<_> = self.clock.iter().map(ClockFile::env_var).chain(self.environment.iter().cloned()).collect();
+        let environment: Vec<_> = self
+            .clock
+            .iter()
+            .map(ClockFile::env_var)
+            .chain(self.environment.iter().cloned())
+            .collect();
         let program = self.program.clone().map_or_else(program, Ok)?;
         let process = Process::start_with_prefix(
             &self.name,
@@ -313,10 +363,13 @@ impl Node {
         let name = self.name.clone();
         let process = std::cell::RefCell::new(self.process()?);
         wait::until(&format!("{name} to respond"), wait::SOON, || async {
-            client.ping().await.with_context(|| match process.borrow_mut().ensure_running() {
-                Ok(()) => "the node is running but does not respond".to_owned(),
-                Err(ended) => ended.to_string(),
-            })
+            client
+                .ping()
+                .await
+                .with_context(|| match process.borrow_mut().ensure_running() {
+                    Ok(()) => "the node is running but does not respond".to_owned(),
+                    Err(ended) => ended.to_string(),
+                })
         })
         .await
     }
@@ -328,7 +381,10 @@ impl Node {
     pub fn kill9(&mut self) -> anyhow::Result<()> {
         // A process that is blocked on a frozen file system cannot exit.
         self.set_disk_hung(false)?;
-        self.process.take().with_context(|| format!("{} is not running", self.name))?.kill9()
+        self.process
+            .take()
+            .with_context(|| format!("{} is not running", self.name))?
+            .kill9()
     }
 
     /// Shuts the node down gracefully and waits until it has exited.
@@ -336,16 +392,24 @@ impl Node {
     /// # Errors
     /// Fails if the node is not running, does not exit, or exits with an error.
     pub async fn stop(&mut self) -> anyhow::Result<()> {
-        let mut process = self.process.take().with_context(|| format!("{} is not running", self.name))?;
+        let mut process = self
+            .process
+            .take()
+            .with_context(|| format!("{} is not running", self.name))?;
         process.signal(Signal::TERM)?;
         let status = process.wait_for_exit(wait::SOON).await?;
         if !status.success() {
-            bail!("{} stopped with {status}\n{}", self.name, process.log_tail(30));
+            bail!(
+                "{} stopped with {status}\n{}",
+                self.name,
+                process.log_tail(30)
+            );
         }
         Ok(())
     }
 
-    /// Suspends the node with SIGSTOP and waits until it has stopped. It keeps its memory, its sockets and its view of the cluster.
+    /// Suspends the node with SIGSTOP and waits until it has stopped. It keeps its memory, its
+    /// sockets and its view of the cluster.
     ///
     /// # Errors
     /// Fails if the node is not running.
@@ -376,13 +440,17 @@ impl Node {
     /// # Errors
     /// Fails if the node is not running.
     pub fn process(&mut self) -> anyhow::Result<&mut Process> {
-        self.process.as_mut().with_context(|| format!("{} is not running", self.name))
+        self.process
+            .as_mut()
+            .with_context(|| format!("{} is not running", self.name))
     }
 
     /// Returns the node's complete log, across all restarts.
     #[must_use]
     pub fn log(&self) -> String {
-        std::fs::read(&self.log).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+        std::fs::read(&self.log)
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+            .unwrap_or_default()
     }
 
     /// Waits until the node's log contains `text`.
@@ -390,7 +458,17 @@ impl Node {
     /// # Errors
     /// Fails on timeout.
     pub async fn wait_for_log(&self, text: &str) -> anyhow::Result<()> {
-        let check = || async { self.log().contains(text).then_some(()).with_context(|| self.log()) };
-        wait::until(&format!("{text:?} in the log of {}", self.name), wait::SOON, check).await
+        let check = || async {
+            self.log()
+                .contains(text)
+                .then_some(())
+                .with_context(|| self.log())
+        };
+        wait::until(
+            &format!("{text:?} in the log of {}", self.name),
+            wait::SOON,
+            check,
+        )
+        .await
     }
 }

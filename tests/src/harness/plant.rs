@@ -1,5 +1,6 @@
-//! Runs the simulated devices of a test in a separate process (`labkeeper sim`), so that they outlive every node. Gives access to their
-//! write log, which is the ground truth about what reached a device, and injects device faults.
+//! Runs the simulated devices of a test in a separate process (`labkeeper sim`), so that they
+//! outlive every node. Gives access to their write log, which is the ground truth about what
+//! reached a device, and injects device faults.
 
 use crate::harness::network::NetworkLocation;
 use crate::harness::ports::Port;
@@ -16,7 +17,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Timeout for a response from the plant. It is a thousand times the usual latency, to allow for a busy host.
+/// Timeout for a response from the plant. It is a thousand times the usual latency, to allow for a
+/// busy host.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running plant.
@@ -26,8 +28,8 @@ pub struct Plant {
     control: Port,
     command_prefix: Vec<String>,
     log: PathBuf,
-    /// The number of bytes of the write log parsed so far, and the writes in them. After an hour, parsing the whole log again would take
-    /// longer than a fault scenario.
+    /// The number of bytes of the write log parsed so far, and the writes in them. After an hour,
+    /// parsing the whole log again would take longer than a fault scenario.
     parsed: Mutex<(usize, Vec<Write>)>,
     http: reqwest::Client,
 }
@@ -90,8 +92,18 @@ impl ReadCounter {
             device: String,
             reads: u64,
         }
-        let devices: Vec<Device> = self.http.get(&self.url).send().await?.json().await.context("reading the plant's devices")?;
-        Ok(devices.into_iter().map(|device| (device.device, device.reads)).collect())
+        let devices: Vec<Device> = self
+            .http
+            .get(&self.url)
+            .send()
+            .await?
+            .json()
+            .await
+            .context("reading the plant's devices")?;
+        Ok(devices
+            .into_iter()
+            .map(|device| (device.device, device.reads))
+            .collect())
     }
 }
 
@@ -126,22 +138,51 @@ impl Plant {
     ///
     /// # Errors
     /// Fails if the plant exits or does not start.
-    pub async fn start_at(location: NetworkLocation, site: &Path, dir: &Path) -> anyhow::Result<Self> {
-        let NetworkLocation { first: control, listen, command_prefix, .. } = location;
+    pub async fn start_at(
+        location: NetworkLocation,
+        site: &Path,
+        dir: &Path,
+    ) -> anyhow::Result<Self> {
+        let NetworkLocation {
+            first: control,
+            listen,
+            command_prefix,
+            ..
+        } = location;
         let log = dir.join("writes.jsonl");
         let (site, writes) = (site.display().to_string(), log.display().to_string());
         let address = format!("{listen}:{}", control.address().port());
-        let args = ["sim", "--site", &site, "--control", &address, "--write-log", &writes];
-        let process = Process::start_with_prefix("sim", &command_prefix, &program()?, &args, &[], &dir.join("sim.log"))?;
+        let args = [
+            "sim",
+            "--site",
+            &site,
+            "--control",
+            &address,
+            "--write-log",
+            &writes,
+        ];
+        let process = Process::start_with_prefix(
+            "sim",
+            &command_prefix,
+            &program()?,
+            &args,
+            &[],
+            &dir.join("sim.log"),
+        )?;
         let mut plant = Self {
             process,
             control,
             command_prefix,
             log,
             parsed: Mutex::default(),
-            http: reqwest::Client::builder().timeout(RESPONSE_TIMEOUT).build()?,
+            http: reqwest::Client::builder()
+                .timeout(RESPONSE_TIMEOUT)
+                .build()?,
         };
-        let ready = wait::until("the simulated devices", wait::SOON, || plant.get("/devices")).await;
+        let ready = wait::until("the simulated devices", wait::SOON, || {
+            plant.get("/devices")
+        })
+        .await;
         plant.process.ensure_running()?;
         ready?;
         Ok(plant)
@@ -165,8 +206,8 @@ impl Plant {
         serde_json::from_str(&text).with_context(|| format!("reading {text}"))
     }
 
-    /// Returns every write since the plant started, in order. Reads the write log file, so it includes writes that the plant has dropped
-    /// from memory.
+    /// Returns every write since the plant started, in order. Reads the write log file, so it
+    /// includes writes that the plant has dropped from memory.
     ///
     /// # Errors
     /// Fails if the file cannot be read.
@@ -174,7 +215,10 @@ impl Plant {
         let (bytes, writes) = &mut *self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
         let text = std::fs::read_to_string(&self.log)?;
         // The last line may be incomplete.
-        for line in text[*bytes..].split_inclusive('\n').filter(|line| line.ends_with('\n')) {
+        for line in text[*bytes..]
+            .split_inclusive('\n')
+            .filter(|line| line.ends_with('\n'))
+        {
             writes.push(serde_json::from_str(line).with_context(|| line.to_owned())?);
             *bytes += line.len();
         }
@@ -184,57 +228,113 @@ impl Plant {
     /// Returns a counter of read requests that does not borrow the plant.
     #[must_use]
     pub fn read_counter(&self) -> ReadCounter {
-        ReadCounter { http: self.http.clone(), url: self.url("/devices") }
+        ReadCounter {
+            http: self.http.clone(),
+            url: self.url("/devices"),
+        }
     }
 
     /// Returns the writes so far to one address of a device, in order.
     ///
     /// # Errors
     /// Fails if the plant does not respond.
-    pub async fn writes_to(&self, device: &str, table: &str, address: u16) -> anyhow::Result<Vec<Write>> {
+    pub async fn writes_to(
+        &self,
+        device: &str,
+        table: &str,
+        address: u16,
+    ) -> anyhow::Result<Vec<Write>> {
         let all = self.writes().await?;
-        Ok(all.into_iter().filter(|w| (w.device.as_str(), w.table.as_str(), w.address) == (device, table, address)).collect())
+        Ok(all
+            .into_iter()
+            .filter(|w| {
+                (w.device.as_str(), w.table.as_str(), w.address) == (device, table, address)
+            })
+            .collect())
     }
 
     /// Returns the current values of a device's registers or coils.
     ///
     /// # Errors
     /// Fails if the plant does not respond or the addresses do not exist.
-    pub async fn read_registers(&self, device: &str, table: &str, address: u16, count: u16) -> anyhow::Result<Vec<u16>> {
-        let text = self.get(&format!("/devices/{device}/registers/{table}/{address}?count={count}")).await?;
+    pub async fn read_registers(
+        &self,
+        device: &str,
+        table: &str,
+        address: u16,
+        count: u16,
+    ) -> anyhow::Result<Vec<u16>> {
+        let text = self
+            .get(&format!(
+                "/devices/{device}/registers/{table}/{address}?count={count}"
+            ))
+            .await?;
         let response: serde_json::Value = serde_json::from_str(&text)?;
         let values = response.get("values").cloned().unwrap_or(response);
         serde_json::from_value(values).with_context(|| format!("reading {text}"))
     }
 
-    /// Writes registers of a device directly, as if from its front panel. This bypasses all nodes, and works before any node has claimed
-    /// the device.
+    /// Writes registers of a device directly, as if from its front panel. This bypasses all nodes,
+    /// and works before any node has claimed the device.
     ///
     /// # Errors
     /// Fails if the device rejects the write or does not respond.
-    pub async fn write_directly(device: SocketAddr, register: u16, words: &[u16]) -> anyhow::Result<()> {
+    pub async fn write_directly(
+        device: SocketAddr,
+        register: u16,
+        words: &[u16],
+    ) -> anyhow::Result<()> {
         let count = u8::try_from(words.len())?;
         let [high, low] = register.to_be_bytes();
-        // Modbus TCP: transaction, protocol, length, unit; "write multiple registers", first register, count, byte count.
-        let mut request = vec![0, 1, 0, 0, 0, 7 + 2 * count, 1, 16, high, low, 0, count, 2 * count];
+        // Modbus TCP: transaction, protocol, length, unit; "write multiple registers", first
+        // register, count, byte count.
+        let mut request = vec![
+            0,
+            1,
+            0,
+            0,
+            0,
+            7 + 2 * count,
+            1,
+            16,
+            high,
+            low,
+            0,
+            count,
+            2 * count,
+        ];
         request.extend(words.iter().flat_map(|word| word.to_be_bytes()));
         let mut stream = TcpStream::connect(device).await?;
         stream.write_all(&request).await?;
         let mut response = [0; 12];
-        timeout(RESPONSE_TIMEOUT, stream.read_exact(&mut response)).await.with_context(|| format!("{device} does not respond"))??;
-        ensure!(response[7] == 16, "{device} rejected the write at register {register}: {response:?}");
+        timeout(RESPONSE_TIMEOUT, stream.read_exact(&mut response))
+            .await
+            .with_context(|| format!("{device} does not respond"))??;
+        ensure!(
+            response[7] == 16,
+            "{device} rejected the write at register {register}: {response:?}"
+        );
         Ok(())
     }
 
-    /// Injects a device fault: `no_answer`, `slow:MS`, `exception:CODE`, `garbage`, `disconnect`, `flood`, `clamp:MAX`, `hang_up:MS` or
-    /// `stuck`.
+    /// Injects a device fault: `no_answer`, `slow:MS`, `exception:CODE`, `garbage`, `disconnect`,
+    /// `flood`, `clamp:MAX`, `hang_up:MS` or `stuck`.
     ///
     /// # Errors
     /// Fails if the plant does not respond or does not know the fault.
     pub async fn fault(&self, device: &str, fault: &str) -> anyhow::Result<()> {
-        let response =
-            self.http.post(self.url(&format!("/devices/{device}/fault"))).json(&serde_json::json!({ "fault": fault })).send().await?;
-        ensure!(response.status().is_success(), "{}: {}", response.status(), response.text().await?);
+        let response = self
+            .http
+            .post(self.url(&format!("/devices/{device}/fault")))
+            .json(&serde_json::json!({ "fault": fault }))
+            .send()
+            .await?;
+        ensure!(
+            response.status().is_success(),
+            "{}: {}",
+            response.status(),
+            response.text().await?
+        );
         Ok(())
     }
 
@@ -243,8 +343,17 @@ impl Plant {
     /// # Errors
     /// Fails if the plant does not respond.
     pub async fn clear_fault(&self, device: &str) -> anyhow::Result<()> {
-        let response = self.http.delete(self.url(&format!("/devices/{device}/fault"))).send().await?;
-        ensure!(response.status().is_success(), "{}: {}", response.status(), response.text().await?);
+        let response = self
+            .http
+            .delete(self.url(&format!("/devices/{device}/fault")))
+            .send()
+            .await?;
+        ensure!(
+            response.status().is_success(),
+            "{}: {}",
+            response.status(),
+            response.text().await?
+        );
         Ok(())
     }
 

@@ -1,15 +1,17 @@
 //! Reserves ports for the processes of a test.
 //!
-//! A node has its port in its configuration and keeps it across restarts, so the port must stay free while the node is down. Binding to
-//! port 0 does not guarantee that. It picks from the ephemeral range, where a client's socket may occupy the port when the node restarts.
+//! A node has its port in its configuration and keeps it across restarts, so the port must stay
+//! free while the node is down. Binding to port 0 does not guarantee that. It picks from the
+//! ephemeral range, where a client's socket may occupy the port when the node restarts.
 //!
-//! Ports therefore come from below that range. A reservation is a UDP socket with the same port number. Every other test process can see
-//! it, and it does not block TCP.
+//! Ports therefore come from below that range. A reservation is a UDP socket with the same port
+//! number. Every other test process can see it, and it does not block TCP.
 
 use anyhow::bail;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
-/// Below Linux's default ephemeral range (32,768 to 60,999), and above the default ports of common services.
+/// Below Linux's default ephemeral range (32,768 to 60,999), and above the default ports of common
+/// services.
 const RANGE: std::ops::Range<u16> = 20_000..32_000;
 
 /// A TCP port that no other test uses until this value is dropped.
@@ -23,7 +25,8 @@ impl Port {
     /// Reserves an unused port.
     ///
     /// # Errors
-    /// Fails if 200 random ports are all taken. With a twelfth of the range in use, the probability is 1 in 12^200.
+    /// Fails if 200 random ports are all taken. With a twelfth of the range in use, the probability
+    /// is 1 in 12^200.
     pub fn reserve() -> anyhow::Result<Self> {
         for _ in 0..200 {
             if let Some(port) = Self::try_reserve(rand::random_range(RANGE)) {
@@ -52,13 +55,19 @@ impl Port {
     fn try_reserve(number: u16) -> Option<Self> {
         let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, number)).ok()?;
         let _unused = TcpListener::bind((Ipv4Addr::LOCALHOST, number)).ok()?;
-        Some(Self { address: (Ipv4Addr::LOCALHOST, number).into(), _reservation: Some(reservation) })
+        Some(Self {
+            address: (Ipv4Addr::LOCALHOST, number).into(),
+            _reservation: Some(reservation),
+        })
     }
 
     /// Wraps a port on an address that belongs to this test alone, and so needs no reservation.
     #[must_use]
     pub fn fixed(address: SocketAddr) -> Self {
-        Self { address, _reservation: None }
+        Self {
+            address,
+            _reservation: None,
+        }
     }
 
     /// Returns the address. It is on loopback unless the port is fixed.

@@ -1,8 +1,9 @@
 //! A child process of a test. It can be started, killed and signalled, and never outlives the test.
 //!
-//! Dropping a process kills it. Destructors do not run if the test itself is killed, so every process also runs under `setpriv --pdeathsig
-//! KILL`. The kernel then kills it when the thread that started it exits. Start processes from the test's own task, because the thread of a
-//! spawned task may exit earlier.
+//! Dropping a process kills it. Destructors do not run if the test itself is killed, so every
+//! process also runs under `setpriv --pdeathsig KILL`. The kernel then kills it when the thread
+//! that started it exits. Start processes from the test's own task, because the thread of a spawned
+//! task may exit earlier.
 
 use crate::harness::wait;
 use anyhow::{Context as _, bail, ensure};
@@ -29,7 +30,8 @@ impl Process {
         Self::start(name, &program()?, args, log)
     }
 
-    /// Starts a program with additional environment variables, under a command prefix such as `nsenter --net=...`.
+    /// Starts a program with additional environment variables, under a command prefix such as
+    /// `nsenter --net=...`.
     ///
     /// # Errors
     /// Fails if the log file cannot be opened.
@@ -42,7 +44,12 @@ impl Process {
         log: &Path,
     ) -> anyhow::Result<Self> {
         let program = program.display().to_string();
-        let argv: Vec<&str> = command_prefix.iter().map(String::as_str).chain([program.as_str()]).chain(args.iter().copied()).collect();
+        let argv: Vec<&str> = command_prefix
+            .iter()
+            .map(String::as_str)
+            .chain([program.as_str()])
+            .chain(args.iter().copied())
+            .collect();
         Self::spawn(name, &argv, env, log)
     }
 
@@ -52,12 +59,24 @@ impl Process {
     /// Fails if the program or the log file cannot be opened.
     pub fn start(name: &str, program: &Path, args: &[&str], log: &Path) -> anyhow::Result<Self> {
         let program = program.display().to_string();
-        let argv: Vec<&str> = [program.as_str()].into_iter().chain(args.iter().copied()).collect();
+        let argv: Vec<&str> = [program.as_str()]
+            .into_iter()
+            .chain(args.iter().copied())
+            .collect();
         Self::spawn(name, &argv, &[], log)
     }
 
-    fn spawn(name: &str, argv: &[&str], env: &[(String, String)], log: &Path) -> anyhow::Result<Self> {
-        let output = File::options().create(true).append(true).open(log).with_context(|| format!("opening {}", log.display()))?;
+    fn spawn(
+        name: &str,
+        argv: &[&str],
+        env: &[(String, String)],
+        log: &Path,
+    ) -> anyhow::Result<Self> {
+        let output = File::options()
+            .create(true)
+            .append(true)
+            .open(log)
+            .with_context(|| format!("opening {}", log.display()))?;
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL"])
             .args(argv)
@@ -67,7 +86,11 @@ impl Process {
             .stderr(output)
             .spawn()
             .context("starting setpriv (package util-linux)")?;
-        Ok(Self { name: name.to_owned(), child, log: log.to_path_buf() })
+        Ok(Self {
+            name: name.to_owned(),
+            child,
+            log: log.to_path_buf(),
+        })
     }
 
     /// Returns the process id.
@@ -91,11 +114,15 @@ impl Process {
     /// # Errors
     /// Fails if the process has exited.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).context("the process id is not positive")?;
+        let pid = i32::try_from(self.child.id())
+            .ok()
+            .and_then(Pid::from_raw)
+            .context("the process id is not positive")?;
         kill_process(pid, signal).with_context(|| format!("sending {signal:?} to {}", self.name))
     }
 
-    /// Suspends the process with SIGSTOP, and waits until all its threads have stopped. They can still run after the signal is sent.
+    /// Suspends the process with SIGSTOP, and waits until all its threads have stopped. They can
+    /// still run after the signal is sent.
     ///
     /// # Errors
     /// Fails if the process has exited or does not stop in time.
@@ -103,7 +130,11 @@ impl Process {
         self.signal(Signal::STOP)?;
         let started = Instant::now();
         while let Some(stat) = self.active_thread()? {
-            ensure!(started.elapsed() < wait::SOON, "a thread of {} did not stop: {stat}", self.name);
+            ensure!(
+                started.elapsed() < wait::SOON,
+                "a thread of {} did not stop: {stat}",
+                self.name
+            );
             std::thread::sleep(Duration::from_millis(1));
         }
         Ok(())
@@ -112,9 +143,14 @@ impl Process {
     /// Returns the `stat` line of a thread that has neither stopped nor exited, if there is one.
     fn active_thread(&self) -> anyhow::Result<Option<String>> {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.id()))?;
-        let mut stats = threads.flatten().filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
+        let mut stats = threads
+            .flatten()
+            .filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
         // The state follows the thread's name, which is in parentheses.
-        Ok(stats.find(|stat| stat.rsplit_once(") ").is_some_and(|(_, fields)| !fields.starts_with(['T', 't', 'Z', 'X']))))
+        Ok(stats.find(|stat| {
+            stat.rsplit_once(") ")
+                .is_some_and(|(_, fields)| !fields.starts_with(['T', 't', 'Z', 'X']))
+        }))
     }
 
     /// Returns the exit status if the process has exited.
@@ -132,7 +168,10 @@ impl Process {
     pub async fn wait_for_exit(&mut self, deadline: Duration) -> anyhow::Result<ExitStatus> {
         let condition = format!("{} to exit", self.name);
         let child = std::cell::RefCell::new(&mut self.child);
-        wait::until(&condition, deadline, || async { child.borrow_mut().try_wait()?.context("still running") }).await
+        wait::until(&condition, deadline, || async {
+            child.borrow_mut().try_wait()?.context("still running")
+        })
+        .await
     }
 
     /// Checks that the process is still running.
@@ -149,7 +188,9 @@ impl Process {
     /// Returns the complete output of the process.
     #[must_use]
     pub fn log(&self) -> String {
-        std::fs::read(&self.log).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+        std::fs::read(&self.log)
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+            .unwrap_or_default()
     }
 
     /// Returns the last `lines` lines of output, under a heading with the path of the log file.
@@ -158,7 +199,14 @@ impl Process {
         let log = self.log();
         let all: Vec<&str> = log.lines().collect();
         let tail = &all[all.len().saturating_sub(lines)..];
-        format!("--- {} ({}), last {} of {} lines\n{}\n", self.name, self.log.display(), tail.len(), all.len(), tail.join("\n"))
+        format!(
+            "--- {} ({}), last {} of {} lines\n{}\n",
+            self.name,
+            self.log.display(),
+            tail.len(),
+            all.len(),
+            tail.join("\n")
+        )
     }
 
     /// Checks that the process has not panicked. No input and no fault may cause a panic.
@@ -166,7 +214,12 @@ impl Process {
     /// # Errors
     /// Fails if the log contains a panic.
     pub fn ensure_no_panic(&self) -> anyhow::Result<()> {
-        ensure!(!self.log().contains("panicked at"), "{} panicked\n{}", self.name, self.log_tail(60));
+        ensure!(
+            !self.log().contains("panicked at"),
+            "{} panicked\n{}",
+            self.name,
+            self.log_tail(60)
+        );
         Ok(())
     }
 }
@@ -187,14 +240,23 @@ pub fn program() -> anyhow::Result<PathBuf> {
     if let Some(path) = std::env::var_os("LABKEEPER_BIN") {
         return Ok(path.into());
     }
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| crate::repo::root().join("target"), PathBuf::from);
+    let target = std::env::var_os("CARGO_TARGET_DIR")
+        .map_or_else(|| crate::repo::root().join("target"), PathBuf::from);
     let program = target.join("debug/labkeeper");
-    let built = std::fs::metadata(&program).with_context(|| format!("{} is missing: run `make build`", program.display()))?.modified()?;
+    let built = std::fs::metadata(&program)
+        .with_context(|| format!("{} is missing: run `make build`", program.display()))?
+        .modified()?;
     // Cargo's dependency file lists the sources of the binary.
     let sources = std::fs::read_to_string(program.with_extension("d")).unwrap_or_default();
     for source in sources.split_whitespace().skip(1) {
-        let changed = std::fs::metadata(source).and_then(|m| m.modified()).is_ok_and(|changed| changed > built);
-        ensure!(!changed, "{} is older than {source}: run `make build`", program.display());
+        let changed = std::fs::metadata(source)
+            .and_then(|m| m.modified())
+            .is_ok_and(|changed| changed > built);
+        ensure!(
+            !changed,
+            "{} is older than {source}: run `make build`",
+            program.display()
+        );
     }
     Ok(program)
 }
@@ -225,8 +287,11 @@ mod tests {
         // `forget` simulates a test that is killed, so that no destructor runs.
         let pid = std::thread::spawn(move || {
             let process = sleeper(&path);
-            // Wait until `setpriv` has set the parent-death signal. Before that, the process would survive the thread.
-            while std::fs::read_to_string(format!("/proc/{}/comm", process.child.id())).unwrap() != "sleep\n" {
+            // Wait until `setpriv` has set the parent-death signal. Before that, the process would
+            // survive the thread.
+            while std::fs::read_to_string(format!("/proc/{}/comm", process.child.id())).unwrap()
+                != "sleep\n"
+            {
                 std::thread::yield_now();
             }
             let pid = process.child.id();
@@ -239,14 +304,28 @@ mod tests {
         while !state().contains(") Z ") && started.elapsed() < Duration::from_secs(5) {
             std::thread::yield_now();
         }
-        assert!(state().contains(") Z "), "the process is still running: {}", state());
+        assert!(
+            state().contains(") Z "),
+            "the process is still running: {}",
+            state()
+        );
     }
 
     #[tokio::test]
     async fn exited_process_reports_its_exit_status() {
         let dir = tempfile::tempdir().unwrap();
-        let mut process = Process::start("false", Path::new("false"), &[], &dir.path().join("log")).unwrap();
-        assert_eq!(process.wait_for_exit(wait::SOON).await.unwrap().code(), Some(1));
-        assert!(process.ensure_running().unwrap_err().to_string().contains("false exited with exit status: 1"));
+        let mut process =
+            Process::start("false", Path::new("false"), &[], &dir.path().join("log")).unwrap();
+        assert_eq!(
+            process.wait_for_exit(wait::SOON).await.unwrap().code(),
+            Some(1)
+        );
+        assert!(
+            process
+                .ensure_running()
+                .unwrap_err()
+                .to_string()
+                .contains("false exited with exit status: 1")
+        );
     }
 }

@@ -1,7 +1,9 @@
-//! Support for tests against released versions. This build must open the data that they stored, and interoperate with their binaries.
+//! Support for tests against released versions. This build must open the data that they stored, and
+//! interoperate with their binaries.
 //!
-//! `tests/released/VERSION` holds the data of a version, and [`StoredSite::reopen`] starts this build on it. The binaries are not part of
-//! the repository. `make released` builds them into `target/released`, where [`Release::program`] finds them.
+//! `tests/released/VERSION` holds the data of a version, and [`StoredSite::reopen`] starts this
+//! build on it. The binaries are not part of the repository. `make released` builds them into
+//! `target/released`, where [`Release::program`] finds them.
 
 use crate::harness::cli::Program;
 use crate::harness::cluster::Cluster;
@@ -33,11 +35,23 @@ pub struct Release {
 }
 
 /// Version 0.1.0.
-pub const V0_1: Release = Release { version: "0.1.0", level: 1, variable: "LABKEEPER_RELEASED" };
+pub const V0_1: Release = Release {
+    version: "0.1.0",
+    level: 1,
+    variable: "LABKEEPER_RELEASED",
+};
 /// Version 0.2.0.
-pub const V0_2: Release = Release { version: "0.2.0", level: 2, variable: "LABKEEPER_RELEASED_0_2" };
+pub const V0_2: Release = Release {
+    version: "0.2.0",
+    level: 2,
+    variable: "LABKEEPER_RELEASED_0_2",
+};
 /// Version 0.3.0.
-pub const V0_3: Release = Release { version: "0.3.0", level: 3, variable: "LABKEEPER_RELEASED_0_3" };
+pub const V0_3: Release = Release {
+    version: "0.3.0",
+    level: 3,
+    variable: "LABKEEPER_RELEASED_0_3",
+};
 
 impl Release {
     /// Returns the folder with the release's data and recorded interfaces.
@@ -46,14 +60,21 @@ impl Release {
         root().join("tests/released").join(self.version)
     }
 
-    /// Returns the release's binary. If there is none, prints that the test is skipped, bypassing the test runner's output capture.
+    /// Returns the release's binary. If there is none, prints that the test is skipped, bypassing
+    /// the test runner's output capture.
     #[must_use]
     pub fn program(self) -> Option<PathBuf> {
-        let Self { version, variable, .. } = self;
+        let Self {
+            version, variable, ..
+        } = self;
         let built = root().join(format!("target/released/labkeeper-{version}"));
-        let path = std::env::var_os(variable).map(PathBuf::from).or_else(|| built.exists().then_some(built));
+        let path = std::env::var_os(variable)
+            .map(PathBuf::from)
+            .or_else(|| built.exists().then_some(built));
         if path.is_none() {
-            crate::skip::missing(format_args!("it needs the program of version {version}; run `make released`"));
+            crate::skip::missing(format_args!(
+                "it needs the program of version {version}; run `make released`"
+            ));
         }
         path
     }
@@ -65,7 +86,8 @@ pub struct StoredSite {
     release: Release,
     /// Unpacked in this order into one folder.
     archives: &'static [&'static str],
-    /// When the nodes were killed. Their clocks continue from here, so no token, shelve or retention period ever expires in a test.
+    /// When the nodes were killed. Their clocks continue from here, so no token, shelve or
+    /// retention period ever expires in a test.
     ended_unix_ms: i64,
     /// The registers of simulated devices at that time: port, first register, words.
     devices: &'static [(u16, u16, &'static [u16])],
@@ -77,34 +99,55 @@ pub const SITE_0_1: StoredSite = StoredSite {
     archives: &["demo.tar.xz"],
     ended_unix_ms: 1_797_531_777_100,
     // Supply 1's trip, chiller 2's setpoint (17.5) and the magnet's current (4.015808136).
-    devices: &[(7705, 20, &[1]), (7701, 10, &[0x418c, 0x0000]), (7704, 0, &[0x4010, 0x1030, 0x020c, 0x85dc])],
+    devices: &[
+        (7705, 20, &[1]),
+        (7701, 10, &[0x418c, 0x0000]),
+        (7704, 0, &[0x4010, 0x1030, 0x020c, 0x85dc]),
+    ],
 };
 
-/// The site of 0.2.0, with authentication. It was stopped on 2026-12-26 at 02:21:10.5 UTC. Its log has no snapshot.
+/// The site of 0.2.0, with authentication. It was stopped on 2026-12-26 at 02:21:10.5 UTC. Its log
+/// has no snapshot.
 pub const SITE_0_2: StoredSite = StoredSite {
     release: V0_2,
     archives: &["site.tar.xz"],
     ended_unix_ms: 1_798_251_670_500,
-    // Supply 1's trip, chiller 1's setpoint (12.5), the magnet's current (4.006037366) and the furnace's first setpoint (250).
-    devices: &[(7705, 20, &[1]), (7700, 10, &[0x4148, 0x0000]), (7704, 0, &[0x4010, 0x062e, 0xa8c6, 0x188f]), (7702, 0, &[0x0000, 0x437a])],
+    // Supply 1's trip, chiller 1's setpoint (12.5), the magnet's current (4.006037366) and the
+    // furnace's first setpoint (250).
+    devices: &[
+        (7705, 20, &[1]),
+        (7700, 10, &[0x4148, 0x0000]),
+        (7704, 0, &[0x4010, 0x062e, 0xa8c6, 0x188f]),
+        (7702, 0, &[0x0000, 0x437a]),
+    ],
 };
 
 /// The same site three minutes later, after 0.2.0 wrote a snapshot and purged the start of its log.
-pub const SNAPSHOT_0_2: StoredSite =
-    StoredSite { archives: &["site.tar.xz", "snapshot.tar.xz"], ended_unix_ms: 1_798_251_842_400, ..SITE_0_2 };
+pub const SNAPSHOT_0_2: StoredSite = StoredSite {
+    archives: &["site.tar.xz", "snapshot.tar.xz"],
+    ended_unix_ms: 1_798_251_842_400,
+    ..SITE_0_2
+};
 
-/// The site of 0.2.0 after its upgrade to 0.3.0 and level 3. It was stopped on 2026-12-29 at 07:00:18.5 UTC. Its log has no snapshot.
+/// The site of 0.2.0 after its upgrade to 0.3.0 and level 3. It was stopped on 2026-12-29 at
+/// 07:00:18.5 UTC. Its log has no snapshot.
 pub const SITE_0_3: StoredSite = StoredSite {
     release: V0_3,
     archives: &["site.tar.xz"],
     ended_unix_ms: 1_798_527_618_500,
     // Chiller 1's setpoint (12.5) and the furnace's first two setpoints (250 and 40).
-    devices: &[(7700, 10, &[0x4148, 0x0000]), (7702, 0, &[0x0000, 0x437a, 0x0000, 0x4220])],
+    devices: &[
+        (7700, 10, &[0x4148, 0x0000]),
+        (7702, 0, &[0x0000, 0x437a, 0x0000, 0x4220]),
+    ],
 };
 
 /// The same site three minutes later, after 0.3.0 wrote a snapshot.
-pub const SNAPSHOT_0_3: StoredSite =
-    StoredSite { archives: &["site.tar.xz", "snapshot.tar.xz"], ended_unix_ms: 1_798_527_804_200, ..SITE_0_3 };
+pub const SNAPSHOT_0_3: StoredSite = StoredSite {
+    archives: &["site.tar.xz", "snapshot.tar.xz"],
+    ended_unix_ms: 1_798_527_804_200,
+    ..SITE_0_3
+};
 
 impl StoredSite {
     /// Unpacks the site and starts its devices in their last state. Does not start the nodes.
@@ -116,11 +159,21 @@ impl StoredSite {
         let loopback = PrivateLoopback::enter(dir.path()).await?;
         for archive in self.archives {
             let archive = self.release.folder().join(archive);
-            let unpacked = tokio::process::Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(dir.path()).status().await;
-            ensure!(unpacked.context("starting tar")?.success(), "tar (with xz-utils) cannot unpack the released site");
+            let unpacked = tokio::process::Command::new("tar")
+                .arg("-xf")
+                .arg(archive)
+                .arg("-C")
+                .arg(dir.path())
+                .status()
+                .await;
+            ensure!(
+                unpacked.context("starting tar")?.success(),
+                "tar (with xz-utils) cannot unpack the released site"
+            );
         }
         let site = dir.path().join("site.toml");
-        let plant = Plant::start_at(NetworkLocation::fixed(PORTS.2, PORTS.2), &site, dir.path()).await?;
+        let plant =
+            Plant::start_at(NetworkLocation::fixed(PORTS.2, PORTS.2), &site, dir.path()).await?;
         for &(port, register, words) in self.devices {
             Plant::write_directly(([127, 0, 0, 1], port).into(), register, words).await?;
         }
@@ -132,14 +185,24 @@ impl StoredSite {
                 &node_name(n),
                 dir.path(),
             )?;
-            // A lease that runs out on a busy host would add alarms and takeovers to the stored state.
-            std::fs::write(node.config(), std::fs::read_to_string(node.config())? + "\n[timing]\nlease = \"10s\"\n")?;
+            // A lease that runs out on a busy host would add alarms and takeovers to the stored
+            // state.
+            std::fs::write(
+                node.config(),
+                std::fs::read_to_string(node.config())? + "\n[timing]\nlease = \"10s\"\n",
+            )?;
             node.enable_clock_skew()?;
             node.clock()?.step(self.ended_unix_ms - now)?;
             node.clock()?.skew_entry_timestamps()?;
             // A site with authentication comes with a token.
-            if let Ok(token) = std::fs::read_to_string(self.release.folder().join("operator.token")) {
-                node.client = node.client.with_ca(&std::fs::read_to_string(node.data_dir().join("keys/ca.crt"))?)?.with_token(token.trim());
+            if let Ok(token) = std::fs::read_to_string(self.release.folder().join("operator.token"))
+            {
+                node.client = node
+                    .client
+                    .with_ca(&std::fs::read_to_string(
+                        node.data_dir().join("keys/ca.crt"),
+                    )?)?
+                    .with_token(token.trim());
             }
             nodes.push(node);
         }
@@ -167,7 +230,10 @@ impl StoredSite {
 /// Fails if the binary has not been built, or the first node has no skewable clock.
 pub fn command_line(cluster: &mut Cluster) -> anyhow::Result<Program> {
     let environment = vec![cluster.nodes[0].clock()?.env_var()];
-    Ok(Program { environment, ..Program::under_test()? })
+    Ok(Program {
+        environment,
+        ..Program::under_test()?
+    })
 }
 
 /// Returns the binary of 0.1.0. See [`Release::program`].

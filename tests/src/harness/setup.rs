@@ -1,4 +1,5 @@
-//! Configures and starts a test cluster: the plant, the nodes and, if links are to be cut, a network between them.
+//! Configures and starts a test cluster: the plant, the nodes and, if links are to be cut, a
+//! network between them.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::disk::LoopDisk;
@@ -9,10 +10,13 @@ use crate::harness::plant::Plant;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
-/// A lease that outlasts the stalls of a busy host. It also leaves seconds for a disk sync, where the default leaves 40 ms.
+/// A lease that outlasts the stalls of a busy host. It also leaves seconds for a disk sync, where
+/// the default leaves 40 ms.
 const LONG_LEASE: &str = "\n[timing]\nlease = \"10s\"\n";
-/// Goes with the long lease in a cluster. A busy host then causes no election, and idle nodes send a third of the heartbeats.
-const SLOW_ELECTIONS: &str = "heartbeat = \"200ms\"\nelection_timeout = [\"1s\", \"2s\"]\nrenew = \"500ms\"\n";
+/// Goes with the long lease in a cluster. A busy host then causes no election, and idle nodes send
+/// a third of the heartbeats.
+const SLOW_ELECTIONS: &str =
+    "heartbeat = \"200ms\"\nelection_timeout = [\"1s\", \"2s\"]\nrenew = \"500ms\"\n";
 
 /// A builder for a [`Cluster`].
 #[derive(Debug)]
@@ -34,7 +38,8 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// Configures `nodes` nodes for `lab`, on loopback. A single node cannot fail over, so it gets the [long lease](Self::with_long_lease).
+    /// Configures `nodes` nodes for `lab`, on loopback. A single node cannot fail over, so it gets
+    /// the [long lease](Self::with_long_lease).
     #[must_use]
     pub fn new(nodes: usize, lab: Lab) -> Self {
         let parent = std::env::temp_dir();
@@ -71,7 +76,8 @@ impl Setup {
         self
     }
 
-    /// Gives the nodes a lease that a busy host does not end, for tests that wait for no lease to expire.
+    /// Gives the nodes a lease that a busy host does not end, for tests that wait for no lease to
+    /// expire.
     #[must_use]
     pub fn with_long_lease(mut self) -> Self {
         self.long_lease = true;
@@ -106,7 +112,8 @@ impl Setup {
         self
     }
 
-    /// Adds a network, state machines that can be paused and, if the host allows it, disks that can hang.
+    /// Adds a network, state machines that can be paused and, if the host allows it, disks that can
+    /// hang.
     #[must_use]
     pub fn with_partial_faults(mut self) -> Self {
         self.partial_faults = true;
@@ -184,10 +191,17 @@ impl Setup {
         let dir = TempDir::with_prefix_in("labkeeper-test-", parent)?;
         let (site, plant_site) = (dir.path().join("site.toml"), dir.path().join("plant.toml"));
         let (network, plant_location, locations) = if network {
-            let (network, plant, locations) = Network::start(count, &lab.devices(), dir.path()).await?;
+            let (network, plant, locations) =
+                Network::start(count, &lab.devices(), dir.path()).await?;
             (Some(network), plant, locations)
         } else {
-            (None, NetworkLocation::loopback()?, (0..count).map(|_| NetworkLocation::loopback()).collect::<Result<_, _>>()?)
+            (
+                None,
+                NetworkLocation::loopback()?,
+                (0..count)
+                    .map(|_| NetworkLocation::loopback())
+                    .collect::<Result<_, _>>()?,
+            )
         };
         let site_toml = |map_address: &dyn Fn(&Network, _) -> _| match &network {
             Some(network) => lab.with_mapped_addresses(|address| map_address(network, address)),
@@ -198,7 +212,8 @@ impl Setup {
         let plant = Plant::start_at(plant_location, &plant_site, dir.path()).await?;
         let mut nodes = Vec::new();
         for (n, location) in locations.into_iter().enumerate() {
-            let mut node = Node::prepare_at(location, &node_name(n), dir.path(), &reach, &node_toml)?;
+            let mut node =
+                Node::prepare_at(location, &node_name(n), dir.path(), &reach, &node_toml)?;
             if clocks {
                 node.enable_clock_skew()?;
             }
@@ -211,7 +226,9 @@ impl Setup {
             }
             node.add_key(&node_key)?;
             node.add_to_table("listen", &listen)?;
-            environment.iter().for_each(|(key, value)| node.set_environment(key, value));
+            environment
+                .iter()
+                .for_each(|(key, value)| node.set_environment(key, value));
             node.set_program(program.as_deref());
             node.launch()?;
             nodes.push(node);
@@ -224,14 +241,19 @@ impl Setup {
         Ok(cluster)
     }
 
-    /// Starts the plant and the nodes, initializes the site, and waits until every segment has an owner.
+    /// Starts the plant and the nodes, initializes the site, and waits until every segment has an
+    /// owner.
     ///
     /// # Errors
     /// Fails if a process exits or the cluster does not settle.
     pub async fn start(self) -> anyhow::Result<Cluster> {
         let auth = self.auth;
         let mut cluster = self.uninitialised().await?;
-        if auth { cluster.initialize_with_auth().await } else { cluster.initialize().await }?;
+        if auth {
+            cluster.initialize_with_auth().await
+        } else {
+            cluster.initialize().await
+        }?;
         cluster.apply().await?;
         cluster.wait_for_same_site_version().await?;
         cluster.wait_settled().await?;

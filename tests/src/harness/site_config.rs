@@ -8,12 +8,23 @@ use labkeeper_proto::v1;
 ///
 /// # Errors
 /// Fails if the site has no configuration or rejects the changed one.
-pub async fn reconfigure(client: &Client, change: impl FnOnce(&mut v1::Site) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let response = client.site().get_site(v1::GetSiteRequest::default()).await?.into_inner();
+pub async fn reconfigure(
+    client: &Client,
+    change: impl FnOnce(&mut v1::Site) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let response = client
+        .site()
+        .get_site(v1::GetSiteRequest::default())
+        .await?
+        .into_inner();
     let mut site = response.site.context("the site has no configuration")?;
     change(&mut site)?;
-    let request =
-        v1::ApplySiteRequest { site: Some(site), expected_version: Some(response.version), actor: "tests".into(), reason: String::new() };
+    let request = v1::ApplySiteRequest {
+        site: Some(site),
+        expected_version: Some(response.version),
+        actor: "tests".into(),
+        reason: String::new(),
+    };
     client.site().apply_site(request).await?;
     Ok(())
 }
@@ -23,6 +34,12 @@ pub async fn reconfigure(client: &Client, change: impl FnOnce(&mut v1::Site) -> 
 /// # Errors
 /// Fails if there is no such tag.
 pub fn tag<'a>(site: &'a mut v1::Site, device: &str, tag: &str) -> anyhow::Result<&'a mut v1::Tag> {
-    let device = site.devices.get_mut(device).with_context(|| format!("no device {device}"))?;
-    device.tags.get_mut(tag).with_context(|| format!("no tag {tag}"))
+    let device = site
+        .devices
+        .get_mut(device)
+        .with_context(|| format!("no device {device}"))?;
+    device
+        .tags
+        .get_mut(tag)
+        .with_context(|| format!("no tag {tag}"))
 }

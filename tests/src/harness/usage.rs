@@ -12,7 +12,10 @@ const TICK: Duration = Duration::from_millis(10);
 /// Fails if there is no such process.
 pub fn resident_bytes(process: u32) -> anyhow::Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("the process status has no VmRSS")?;
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmRSS:"))
+        .context("the process status has no VmRSS")?;
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
 }
 
@@ -22,9 +25,17 @@ pub fn resident_bytes(process: u32) -> anyhow::Result<u64> {
 /// Fails if there is no such process.
 pub fn cpu_time(process: u32) -> anyhow::Result<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
-    // The name is in parentheses and may contain any character. The third field follows it. The times are fields 14 and 15.
-    let (_, fields) = stat.rsplit_once(')').context("the process stat has no name field")?;
-    let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u32>).sum::<Result<u32, _>>()?;
+    // The name is in parentheses and may contain any character. The third field follows it. The
+    // times are fields 14 and 15.
+    let (_, fields) = stat
+        .rsplit_once(')')
+        .context("the process stat has no name field")?;
+    let ticks = fields
+        .split_whitespace()
+        .skip(11)
+        .take(2)
+        .map(str::parse::<u32>)
+        .sum::<Result<u32, _>>()?;
     Ok(TICK * ticks)
 }
 

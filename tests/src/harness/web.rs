@@ -1,5 +1,5 @@
-//! An HTTP client that connects to a node as a browser does: without TLS, or with TLS and validation of names and dates. It does not follow
-//! redirects.
+//! An HTTP client that connects to a node as a browser does: without TLS, or with TLS and
+//! validation of names and dates. It does not follow redirects.
 
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, HeaderName, Request};
@@ -20,8 +20,9 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::{WebSocketStream, client_async};
 use tokio_util::either::Either;
 
-/// How long the pool keeps an idle connection. A node closes an unauthenticated connection after 10 s without a request. The pool must drop
-/// it earlier, or a request could be sent just as the node closes the connection.
+/// How long the pool keeps an idle connection. A node closes an unauthenticated connection after
+/// 10 s without a request. The pool must drop it earlier, or a request could be sent just as the
+/// node closes the connection.
 const IDLE_MAX: Duration = Duration::from_secs(3);
 
 /// A WebSocket, with or without TLS.
@@ -41,7 +42,10 @@ impl HttpResponse {
     /// Returns a header's value, or an empty string if it is missing.
     #[must_use]
     pub fn header(&self, name: &str) -> &str {
-        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+        self.headers
+            .get(name)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default()
     }
 }
 
@@ -61,36 +65,77 @@ impl HttpClient {
             roots.add(certificate?)?;
         }
         let config =
-            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider())).with_safe_default_protocol_versions()?;
+            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+                .with_safe_default_protocol_versions()?;
         let config = config.with_root_certificates(roots).with_no_client_auth();
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
-        let connector = HttpsConnectorBuilder::new().with_tls_config(config.clone()).https_or_http().enable_http1().wrap_connector(tcp);
-        let pool = Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE_MAX).build(connector);
-        Ok(Self { address, tls: ca.map(|_| Arc::new(config)), pool })
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(config.clone())
+            .https_or_http()
+            .enable_http1()
+            .wrap_connector(tcp);
+        let pool = Client::builder(TokioExecutor::new())
+            .pool_idle_timeout(IDLE_MAX)
+            .build(connector);
+        Ok(Self {
+            address,
+            tls: ca.map(|_| Arc::new(config)),
+            pool,
+        })
     }
 
     pub(crate) fn url(&self, path: &str) -> String {
-        format!("{}://{}{path}", if self.tls.is_some() { "https" } else { "http" }, self.address)
+        format!(
+            "{}://{}{path}",
+            if self.tls.is_some() { "https" } else { "http" },
+            self.address
+        )
     }
 
-    pub(crate) async fn request(&self, method: &str, path: &str, headers: &[(&str, &str)], body: String) -> anyhow::Result<HttpResponse> {
+    pub(crate) async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: String,
+    ) -> anyhow::Result<HttpResponse> {
         let url = reqwest::Url::parse(&self.url(path))?;
-        let mut request = Request::builder().method(method).uri(url.as_str()).header("accept", "*/*").body(Body::from(body))?;
+        let mut request = Request::builder()
+            .method(method)
+            .uri(url.as_str())
+            .header("accept", "*/*")
+            .body(Body::from(body))?;
         set_headers(request.headers_mut(), headers)?;
         let (head, body) = self.pool.request(request).await?.into_parts();
-        let body = String::from_utf8_lossy(&to_bytes(Body::new(body), usize::MAX).await?).into_owned();
-        Ok(HttpResponse { status: head.status.as_u16(), headers: head.headers, body })
+        let body =
+            String::from_utf8_lossy(&to_bytes(Body::new(body), usize::MAX).await?).into_owned();
+        Ok(HttpResponse {
+            status: head.status.as_u16(),
+            headers: head.headers,
+            body,
+        })
     }
 
-    pub(crate) async fn socket(&self, path: &str, headers: &[(&str, &str)]) -> anyhow::Result<Socket> {
-        let mut request = self.url(path).replacen("http", "ws", 1).into_client_request()?;
+    pub(crate) async fn socket(
+        &self,
+        path: &str,
+        headers: &[(&str, &str)],
+    ) -> anyhow::Result<Socket> {
+        let mut request = self
+            .url(path)
+            .replacen("http", "ws", 1)
+            .into_client_request()?;
         set_headers(request.headers_mut(), headers)?;
         let tcp = TcpStream::connect(self.address).await?;
         let stream = match self.tls.clone() {
             None => Either::Left(tcp),
-            Some(config) => Either::Right(TlsConnector::from(config).connect(self.address.ip().into(), tcp).await?),
+            Some(config) => Either::Right(
+                TlsConnector::from(config)
+                    .connect(self.address.ip().into(), tcp)
+                    .await?,
+            ),
         };
         Ok(client_async(request, stream).await?.0)
     }

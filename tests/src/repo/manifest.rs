@@ -1,4 +1,5 @@
-//! Reads the workspace's Cargo.toml files to find the dependencies of each crate. It needs neither cargo nor a network.
+//! Reads the workspace's Cargo.toml files to find the dependencies of each crate. It needs neither
+//! cargo nor a network.
 
 use super::root;
 use anyhow::Context as _;
@@ -34,15 +35,31 @@ pub fn workspace() -> anyhow::Result<toml::Table> {
 /// # Errors
 /// Fails if a Cargo.toml is missing or has no package name.
 pub fn crates() -> anyhow::Result<Vec<Manifest>> {
-    let members = workspace()?["workspace"]["members"].as_array().cloned().context("[workspace] members")?;
-    members.iter().map(|member| load(member.as_str().context("a member's path")?)).collect()
+    let members = workspace()?["workspace"]["members"]
+        .as_array()
+        .cloned()
+        .context("[workspace] members")?;
+    members
+        .iter()
+        .map(|member| load(member.as_str().context("a member's path")?))
+        .collect()
 }
 
 fn load(dir: &str) -> anyhow::Result<Manifest> {
     let table = read(&format!("{dir}/Cargo.toml"))?;
-    let name = table["package"]["name"].as_str().context("package.name")?.to_owned();
-    let programs = table.get("bin").and_then(|bin| bin.as_array()).into_iter().flatten();
-    let programs = programs.filter_map(|bin| bin.get("name")?.as_str()).map(str::to_owned).collect();
+    let name = table["package"]["name"]
+        .as_str()
+        .context("package.name")?
+        .to_owned();
+    let programs = table
+        .get("bin")
+        .and_then(|bin| bin.as_array())
+        .into_iter()
+        .flatten();
+    let programs = programs
+        .filter_map(|bin| bin.get("name")?.as_str())
+        .map(str::to_owned)
+        .collect();
     Ok(Manifest {
         name,
         dir: dir.to_owned(),
@@ -55,16 +72,29 @@ fn load(dir: &str) -> anyhow::Result<Manifest> {
 
 /// Returns the real package names in a section, including its `[target.*]` variants.
 fn names(table: &toml::Table, section: &str) -> BTreeSet<String> {
-    let targets = table.get("target").and_then(|t| t.as_table()).into_iter().flat_map(|t| t.values());
-    let sections = targets.filter_map(|target| target.get(section)).chain(table.get(section));
+    let targets = table
+        .get("target")
+        .and_then(|t| t.as_table())
+        .into_iter()
+        .flat_map(|t| t.values());
+    let sections = targets
+        .filter_map(|target| target.get(section))
+        .chain(table.get(section));
     sections
         .filter_map(|section| section.as_table())
         .flatten()
-        .map(|(key, value)| value.get("package").and_then(|p| p.as_str()).unwrap_or(key).to_owned())
+        .map(|(key, value)| {
+            value
+                .get("package")
+                .and_then(|p| p.as_str())
+                .unwrap_or(key)
+                .to_owned()
+        })
         .collect()
 }
 
 fn read(path: &str) -> anyhow::Result<toml::Table> {
-    let text = std::fs::read_to_string(root().join(path)).with_context(|| format!("reading {path}"))?;
+    let text =
+        std::fs::read_to_string(root().join(path)).with_context(|| format!("reading {path}"))?;
     text.parse().with_context(|| format!("parsing {path}"))
 }

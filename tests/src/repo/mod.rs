@@ -1,5 +1,5 @@
-//! Reads the repository's own files, for the tests that enforce its rules. It does not use git, because a fresh machine may have only the
-//! files.
+//! Reads the repository's own files, for the tests that enforce its rules. It does not use git,
+//! because a fresh machine may have only the files.
 //!
 //! [`text`] contains the checks themselves, as pure functions over the text of one file.
 
@@ -40,7 +40,8 @@ pub fn root() -> PathBuf {
     manifest_dir.parent().unwrap_or(manifest_dir).to_path_buf()
 }
 
-/// Returns every hand-written text file, ordered by path. Skips files that are not UTF-8, such as images and golden bytes.
+/// Returns every hand-written text file, ordered by path. Skips files that are not UTF-8, such as
+/// images and golden bytes.
 ///
 /// # Errors
 /// Fails if a directory or a file cannot be read.
@@ -64,7 +65,10 @@ pub fn files() -> anyhow::Result<Vec<File>> {
 /// # Errors
 /// Same as [`files`].
 pub fn files_ending(suffixes: &[&str]) -> anyhow::Result<Vec<File>> {
-    Ok(files()?.into_iter().filter(|file| suffixes.iter().any(|suffix| file.path.ends_with(suffix))).collect())
+    Ok(files()?
+        .into_iter()
+        .filter(|file| suffixes.iter().any(|suffix| file.path.ends_with(suffix)))
+        .collect())
 }
 
 fn walk(dir: &Path, visit: &mut dyn FnMut(&Path) -> anyhow::Result<()>) -> anyhow::Result<()> {

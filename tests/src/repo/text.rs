@@ -1,28 +1,45 @@
 //! Pure functions that check the text of one file.
 
-/// Returns the numbers (from 1) of the lines that contain `word` as a whole word. The match is case-sensitive.
+/// Returns the numbers (from 1) of the lines that contain `word` as a whole word. The match is
+/// case-sensitive.
 #[must_use]
 pub fn lines_with_word(text: &str, word: &str) -> Vec<usize> {
     let is_word_char = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_');
     let contains_word = |line: &str| {
-        line.match_indices(word)
-            .any(|(at, _)| !is_word_char(line[..at].chars().next_back()) && !is_word_char(line[at + word.len()..].chars().next()))
+        line.match_indices(word).any(|(at, _)| {
+            !is_word_char(line[..at].chars().next_back())
+                && !is_word_char(line[at + word.len()..].chars().next())
+        })
     };
-    text.lines().enumerate().filter(|(_, line)| contains_word(line)).map(|(at, _)| at + 1).collect()
+    text.lines()
+        .enumerate()
+        .filter(|(_, line)| contains_word(line))
+        .map(|(at, _)| at + 1)
+        .collect()
 }
 
-/// Returns Rust source without its comments and unit tests. Assumes that `mod tests` is the last item in the file.
+/// Returns Rust source without its comments and unit tests. Assumes that `mod tests` is the last
+/// item in the file.
 #[must_use]
 pub fn rust_code(text: &str) -> String {
-    let code = text.split_once("\n#[cfg(test)]\nmod tests {").map_or(text, |(code, _)| code);
+    let code = text
+        .split_once("\n#[cfg(test)]\nmod tests {")
+        .map_or(text, |(code, _)| code);
     code.lines()
-        .map(|line| if line.trim_start().starts_with("//") { "" } else { line.split(" // ").next().unwrap_or("") })
+        .map(|line| {
+            if line.trim_start().starts_with("//") {
+                ""
+            } else {
+                line.split(" // ").next().unwrap_or("")
+            }
+        })
         .collect::<Vec<_>>()
         .join("\n")
 }
 
-/// Returns the string literals of Rust code, without the messages of `expect` and of lint attributes. The names in format placeholders are
-/// removed, and continued lines are joined. A raw string is read like an ordinary one, so it must not contain a quote.
+/// Returns the string literals of Rust code, without the messages of `expect` and of lint
+/// attributes. The names in format placeholders are removed, and continued lines are joined. A raw
+/// string is read like an ordinary one, so it must not contain a quote.
 #[must_use]
 pub fn string_literals(code: &str) -> Vec<String> {
     let code = code.replace(r#"'"'"#, "''");
@@ -38,11 +55,19 @@ pub fn string_literals(code: &str) -> Vec<String> {
             literal.push(c);
             match c {
                 '\\' => literal.extend(chars.next().map(|(_, escaped)| escaped)),
-                '{' => while chars.next_if(|(_, c)| c.is_alphanumeric() || *c == '_').is_some() {},
+                '{' => {
+                    while chars
+                        .next_if(|(_, c)| c.is_alphanumeric() || *c == '_')
+                        .is_some()
+                    {}
+                }
                 _ => {}
             }
         }
-        if !["expect(", "reason =", "path ="].iter().any(|before| code[..start].trim_end().ends_with(before)) {
+        if !["expect(", "reason =", "path ="]
+            .iter()
+            .any(|before| code[..start].trim_end().ends_with(before))
+        {
             literals.push(literal.replace('\n', "\\n"));
         }
     }
@@ -63,8 +88,8 @@ fn prose_lines(markdown: &str) -> Vec<&str> {
     lines
 }
 
-/// Returns the file and the anchor of each link in a Markdown text, except for URLs. The file is empty for a link within the page, and the
-/// anchor is empty for a link to a whole file.
+/// Returns the file and the anchor of each link in a Markdown text, except for URLs. The file is
+/// empty for a link within the page, and the anchor is empty for a link to a whole file.
 #[must_use]
 pub fn local_links(markdown: &str) -> Vec<(&str, &str)> {
     let mut links = Vec::new();
@@ -80,13 +105,23 @@ pub fn local_links(markdown: &str) -> Vec<(&str, &str)> {
     links
 }
 
-/// Returns the anchors that GitHub gives to the headings of a Markdown text. A repeated heading gets the suffix `-1`, `-2` and so on.
+/// Returns the anchors that GitHub gives to the headings of a Markdown text. A repeated heading
+/// gets the suffix `-1`, `-2` and so on.
 #[must_use]
 pub fn heading_anchors(markdown: &str) -> Vec<String> {
     let mut anchors: Vec<String> = Vec::new();
     for line in prose_lines(markdown) {
-        let Some(title) = line.strip_prefix('#').and_then(|rest| rest.trim_start_matches('#').strip_prefix(' ')) else { continue };
-        let base = title.trim().to_lowercase().replace(|c: char| !c.is_alphanumeric() && !" -_".contains(c), "").replace(' ', "-");
+        let Some(title) = line
+            .strip_prefix('#')
+            .and_then(|rest| rest.trim_start_matches('#').strip_prefix(' '))
+        else {
+            continue;
+        };
+        let base = title
+            .trim()
+            .to_lowercase()
+            .replace(|c: char| !c.is_alphanumeric() && !" -_".contains(c), "")
+            .replace(' ', "-");
         let mut anchor = base.clone();
         let mut repeats = 0;
         while anchors.contains(&anchor) {
@@ -110,9 +145,11 @@ mod tests {
 
     #[test]
     fn rust_code_strips_comments_and_tests() {
-        let text =
-            "//! HashMap\nuse x; // HashMap\n    // HashMap\n#[cfg(test)]\nmod x_tests;\nlet y;\n#[cfg(test)]\nmod tests {\nHashMap }";
-        assert_eq!(rust_code(text), "\nuse x;\n\n#[cfg(test)]\nmod x_tests;\nlet y;");
+        let text = "//! HashMap\nuse x; // HashMap\n    // HashMap\n#[cfg(test)]\nmod x_tests;\nlet y;\n#[cfg(test)]\nmod tests {\nHashMap }";
+        assert_eq!(
+            rust_code(text),
+            "\nuse x;\n\n#[cfg(test)]\nmod x_tests;\nlet y;"
+        );
     }
 
     #[test]
@@ -123,13 +160,26 @@ mod tests {
 
     #[test]
     fn local_links_exclude_urls_and_code_blocks() {
-        let text = "[a](docs/a.md#part) [b](https://b) [c](#d)\n```\n[e](f)\n```\n[g](h.md \"title\")";
-        assert_eq!(local_links(text), [("docs/a.md", "part"), ("", "d"), ("h.md", "")]);
+        let text =
+            "[a](docs/a.md#part) [b](https://b) [c](#d)\n```\n[e](f)\n```\n[g](h.md \"title\")";
+        assert_eq!(
+            local_links(text),
+            [("docs/a.md", "part"), ("", "d"), ("h.md", "")]
+        );
     }
 
     #[test]
     fn anchors_drop_punctuation_and_number_repeated_headings() {
         let text = "# The site's time\n## `system/no-quorum`\n```sh\n# comment\n```\n#5\n### LAB1 a_b\n## Keys\n## Keys";
-        assert_eq!(heading_anchors(text), ["the-sites-time", "systemno-quorum", "lab1-a_b", "keys", "keys-1"]);
+        assert_eq!(
+            heading_anchors(text),
+            [
+                "the-sites-time",
+                "systemno-quorum",
+                "lab1-a_b",
+                "keys",
+                "keys-1"
+            ]
+        );
     }
 }

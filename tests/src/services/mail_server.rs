@@ -1,11 +1,13 @@
-//! A minimal SMTP server (RFC 5321) for tests, with optional STARTTLS (RFC 3207) and authentication (RFC 4954).
+//! A minimal SMTP server (RFC 5321) for tests, with optional STARTTLS (RFC 3207) and authentication
+//! (RFC 4954).
 //!
 //! ```text
 //!   greeting --STARTTLS--> TLS --AUTH--> logged in --MAIL, RCPT, DATA--> the shared inbox
 //! ```
 //!
-//! Like some real servers, it echoes rejected credentials in its reply. It rejects all mail for `gone@`, accepts mail for `busy@` only on
-//! the second attempt, and rejects an `EHLO` without a valid domain. It has at most one user, and no knowledge of alarms.
+//! Like some real servers, it echoes rejected credentials in its reply. It rejects all mail for
+//! `gone@`, accepts mail for `busy@` only on the second attempt, and rejects an `EHLO` without a
+//! valid domain. It has at most one user, and no knowledge of alarms.
 
 use crate::services::mock_receivers::{Inbox, Mail};
 use anyhow::Context as _;
@@ -42,7 +44,10 @@ impl Certificate {
             .with_no_client_auth()
             .with_single_cert(vec![self_signed.cert.der().clone()], key.into())
             .context("the certificate does not match its key")?;
-        Ok(Self { pem: self_signed.cert.pem(), acceptor: TlsAcceptor::from(Arc::new(config)) })
+        Ok(Self {
+            pem: self_signed.cert.pem(),
+            acceptor: TlsAcceptor::from(Arc::new(config)),
+        })
     }
 }
 
@@ -66,13 +71,19 @@ impl SmtpSecurity {
     /// No TLS and no authentication.
     #[must_use]
     pub const fn none() -> Self {
-        Self { certificate: None, login: None }
+        Self {
+            certificate: None,
+            login: None,
+        }
     }
 
     /// Requires this user and password, with the given mechanism.
     #[must_use]
     pub fn with_login(mechanism: Mechanism, user: &str, password: &str) -> Self {
-        Self { certificate: None, login: Some((mechanism, user.to_owned(), password.to_owned())) }
+        Self {
+            certificate: None,
+            login: Some((mechanism, user.to_owned(), password.to_owned())),
+        }
     }
 
     /// Offers STARTTLS. Authentication is then offered only after the TLS handshake.
@@ -82,8 +93,8 @@ impl SmtpSecurity {
         self
     }
 
-    /// Returns the keys, other than the address, that a site's `[mail]` table needs for this server. A configuration with a user always
-    /// implies TLS.
+    /// Returns the keys, other than the address, that a site's `[mail]` table needs for this
+    /// server. A configuration with a user always implies TLS.
     pub(crate) fn site_toml(&self) -> String {
         match &self.login {
             Some((_, user, _)) => format!("user = \"{user}\"\n"),
@@ -115,8 +126,13 @@ async fn serve_connection(stream: TcpStream, security: SmtpSecurity, inbox: Inbo
     let mut plain = SmtpSession::new(stream, &security, inbox.clone(), false);
     plain.send_reply("220 pager ESMTP").await?;
     if let (true, Some(certificate)) = (plain.serve().await?, &security.certificate) {
-        let stream = certificate.acceptor.accept(plain.stream.into_inner()).await?;
-        SmtpSession::new(stream, &security, inbox, true).serve().await?;
+        let stream = certificate
+            .acceptor
+            .accept(plain.stream.into_inner())
+            .await?;
+        SmtpSession::new(stream, &security, inbox, true)
+            .serve()
+            .await?;
     }
     Ok(())
 }
@@ -132,13 +148,26 @@ struct SmtpSession<'d, S> {
 
 impl<'d, S: AsyncRead + AsyncWrite + Unpin> SmtpSession<'d, S> {
     fn new(stream: S, security: &'d SmtpSecurity, inbox: Inbox, encrypted: bool) -> Self {
-        Self { stream: BufStream::new(stream), security, inbox, encrypted, is_authenticated: security.login.is_none(), to: Vec::new() }
+        Self {
+            stream: BufStream::new(stream),
+            security,
+            inbox,
+            encrypted,
+            is_authenticated: security.login.is_none(),
+            to: Vec::new(),
+        }
     }
 
-    /// Handles commands until the client disconnects or requests STARTTLS. Returns true in the latter case.
+    /// Handles commands until the client disconnects or requests STARTTLS. Returns true in the
+    /// latter case.
     async fn serve(&mut self) -> Result<bool> {
         while let Some(line) = self.read_line().await? {
-            let reply = match line.get(..4).unwrap_or_default().to_ascii_uppercase().as_str() {
+            let reply = match line
+                .get(..4)
+                .unwrap_or_default()
+                .to_ascii_uppercase()
+                .as_str()
+            {
                 "EHLO" if !is_host(&line[4..]) => "501 5.5.4 nobody is called that".to_owned(),
                 "EHLO" => self.ehlo_reply(),
                 "STAR" if self.security.certificate.is_some() && !self.encrypted => {
@@ -162,7 +191,9 @@ impl<'d, S: AsyncRead + AsyncWrite + Unpin> SmtpSession<'d, S> {
         let refused = &mut received.refused;
         let refusal = match address.split('@').next() {
             Some("gone") => "550 5.1.1 no such user",
-            Some("busy") if !refused.iter().any(|known| known == address) => "451 4.7.1 come again later",
+            Some("busy") if !refused.iter().any(|known| known == address) => {
+                "451 4.7.1 come again later"
+            }
             _ => {
                 self.to.push(address.to_owned());
                 return "250 OK".to_owned();
@@ -173,37 +204,69 @@ impl<'d, S: AsyncRead + AsyncWrite + Unpin> SmtpSession<'d, S> {
     }
 
     fn ehlo_reply(&self) -> String {
-        let tls = self.security.certificate.as_ref().filter(|_| !self.encrypted).map(|_| "250-STARTTLS\r\n");
-        // Without a certificate, authentication is offered in plain text. A client must not accept that offer.
-        let login = self.security.login.as_ref().filter(|_| tls.is_none()).map(|(mechanism, ..)| match mechanism {
-            Mechanism::Plain => "250-AUTH PLAIN\r\n",
-            Mechanism::Login => "250-AUTH LOGIN\r\n",
-        });
-        format!("250-pager\r\n{}{}250 OK", tls.unwrap_or_default(), login.unwrap_or_default())
+        let tls = self
+            .security
+            .certificate
+            .as_ref()
+            .filter(|_| !self.encrypted)
+            .map(|_| "250-STARTTLS\r\n");
+        // Without a certificate, authentication is offered in plain text. A client must not accept
+        // that offer.
+        let login =
+            self.security
+                .login
+                .as_ref()
+                .filter(|_| tls.is_none())
+                .map(|(mechanism, ..)| match mechanism {
+                    Mechanism::Plain => "250-AUTH PLAIN\r\n",
+                    Mechanism::Login => "250-AUTH LOGIN\r\n",
+                });
+        format!(
+            "250-pager\r\n{}{}250 OK",
+            tls.unwrap_or_default(),
+            login.unwrap_or_default()
+        )
     }
 
     async fn login(&mut self, line: &str) -> Result<String> {
         let (user, password, sent) = if let Some(encoded) = line.strip_prefix("AUTH PLAIN ") {
             let text = decode_base64(encoded)?;
             let mut parts = text.split('\0').skip(1).map(str::to_owned);
-            (parts.next().unwrap_or_default(), parts.next().unwrap_or_default(), line.to_owned())
+            (
+                parts.next().unwrap_or_default(),
+                parts.next().unwrap_or_default(),
+                line.to_owned(),
+            )
         } else {
             let user = decode_base64(&self.challenge("Username:").await?)?;
             let sent = self.challenge("Password:").await?;
             (user, decode_base64(&sent)?, sent)
         };
-        self.is_authenticated = self
-            .security
-            .login
-            .as_ref()
-            .is_some_and(|(_, expected_user, expected_password)| (expected_user, expected_password) == (&user, &password));
-        self.inbox.received().logins.push(LoginAttempt { encrypted: self.encrypted, user, password });
-        Ok(if self.is_authenticated { "235 2.7.0 come in".to_owned() } else { format!("535 5.7.8 nobody comes in with {sent}") })
+        self.is_authenticated =
+            self.security
+                .login
+                .as_ref()
+                .is_some_and(|(_, expected_user, expected_password)| {
+                    (expected_user, expected_password) == (&user, &password)
+                });
+        self.inbox.received().logins.push(LoginAttempt {
+            encrypted: self.encrypted,
+            user,
+            password,
+        });
+        Ok(if self.is_authenticated {
+            "235 2.7.0 come in".to_owned()
+        } else {
+            format!("535 5.7.8 nobody comes in with {sent}")
+        })
     }
 
     async fn challenge(&mut self, prompt: &str) -> Result<String> {
-        self.send_reply(&format!("334 {}", BASE64_STANDARD.encode(prompt))).await?;
-        self.read_line().await?.ok_or_else(|| ErrorKind::UnexpectedEof.into())
+        self.send_reply(&format!("334 {}", BASE64_STANDARD.encode(prompt)))
+            .await?;
+        self.read_line()
+            .await?
+            .ok_or_else(|| ErrorKind::UnexpectedEof.into())
     }
 
     async fn data(&mut self) -> Result<&'static str> {
@@ -230,7 +293,9 @@ impl<'d, S: AsyncRead + AsyncWrite + Unpin> SmtpSession<'d, S> {
     }
 
     async fn send_reply(&mut self, reply: &str) -> Result<()> {
-        self.stream.write_all(format!("{reply}\r\n").as_bytes()).await?;
+        self.stream
+            .write_all(format!("{reply}\r\n").as_bytes())
+            .await?;
         self.stream.flush().await
     }
 }
@@ -238,11 +303,16 @@ impl<'d, S: AsyncRead + AsyncWrite + Unpin> SmtpSession<'d, S> {
 /// Returns whether `text` is a domain with a dot, or an address in brackets (RFC 5321, 4.1.1.1).
 fn is_host(text: &str) -> bool {
     let text = text.trim();
-    let is_domain = text.contains('.') && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
+    let is_domain = text.contains('.')
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
     is_domain || (text.starts_with('[') && text.ends_with(']'))
 }
 
 fn decode_base64(text: &str) -> Result<String> {
-    let bytes = BASE64_STANDARD.decode(text).map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
+    let bytes = BASE64_STANDARD
+        .decode(text)
+        .map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
     String::from_utf8(bytes).map_err(|error| Error::new(ErrorKind::InvalidData, error))
 }

@@ -1,5 +1,6 @@
-//! Mock receivers for notifications: a webhook server and a [mail server](crate::services::mail_server). Both record the messages that they
-//! receive. A test chooses whether they accept messages, reject them or do not respond.
+//! Mock receivers for notifications: a webhook server and a [mail
+//! server](crate::services::mail_server). Both record the messages that they receive. A test
+//! chooses whether they accept messages, reject them or do not respond.
 
 use crate::services::mail_server::{self, LoginAttempt, SmtpSecurity};
 use axum::Router;
@@ -49,7 +50,10 @@ impl Mail {
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         let headers = self.text.lines().take_while(|line| !line.is_empty());
-        headers.filter_map(|line| line.split_once(": ")).find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+        headers
+            .filter_map(|line| line.split_once(": "))
+            .find(|(key, _)| key.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value)
     }
 }
 
@@ -87,12 +91,16 @@ impl Inbox {
     /// Waits until the mode is not `Hang`, and returns whether to accept the message.
     pub(crate) async fn should_accept(&mut self) -> bool {
         // If the test has dropped the receivers, reject the message.
-        self.mode.wait_for(|mode| *mode != ReceiverMode::Hang).await.is_ok_and(|mode| *mode == ReceiverMode::Accept)
+        self.mode
+            .wait_for(|mode| *mode != ReceiverMode::Hang)
+            .await
+            .is_ok_and(|mode| *mode == ReceiverMode::Accept)
     }
 }
 
 impl MockReceivers {
-    /// Starts both servers on ephemeral ports. The mail server requires no TLS and no authentication.
+    /// Starts both servers on ephemeral ports. The mail server requires no TLS and no
+    /// authentication.
     ///
     /// # Errors
     /// Fails if there is no free port.
@@ -100,25 +108,42 @@ impl MockReceivers {
         Self::start_with_security(SmtpSecurity::none()).await
     }
 
-    /// Like [`MockReceivers::start`], with these TLS and authentication settings for the mail server.
+    /// Like [`MockReceivers::start`], with these TLS and authentication settings for the mail
+    /// server.
     ///
     /// # Errors
     /// Fails if there is no free port.
     pub async fn start_with_security(security: SmtpSecurity) -> anyhow::Result<Self> {
         let (mode, mode_receiver) = watch::channel(ReceiverMode::Accept);
-        let inbox = Inbox { received: Arc::default(), mode: mode_receiver };
-        let (http, smtp) = (TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?, TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?);
+        let inbox = Inbox {
+            received: Arc::default(),
+            mode: mode_receiver,
+        };
+        let (http, smtp) = (
+            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
+            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
+        );
         let (http_address, smtp_address) = (http.local_addr()?, smtp.local_addr()?);
         let mut servers = JoinSet::new();
-        let router = Router::new().route("/lab", post(handle_post)).with_state(inbox.clone());
+        let router = Router::new()
+            .route("/lab", post(handle_post))
+            .with_state(inbox.clone());
         servers.spawn(async move { drop(axum::serve(http, router).await) });
         let received = Arc::clone(&inbox.received);
         let mail_toml = security.site_toml();
         servers.spawn(mail_server::run(smtp, security, inbox));
-        Ok(Self { received, mode, http: http_address, smtp: smtp_address, mail_toml, _servers: servers })
+        Ok(Self {
+            received,
+            mode,
+            http: http_address,
+            smtp: smtp_address,
+            mail_toml,
+            _servers: servers,
+        })
     }
 
-    /// Returns the site configuration that sends alarms of priority `high` and above to these servers, through a route named `ops`.
+    /// Returns the site configuration that sends alarms of priority `high` and above to these
+    /// servers, through a route named `ops`.
     #[must_use]
     pub fn site_toml(&self) -> String {
         let (http, smtp, mail_keys) = (self.http, self.smtp, &self.mail_toml);
@@ -143,50 +168,101 @@ impl MockReceivers {
     #[must_use]
     pub fn posts(&self, alarm: &str) -> Vec<WebhookPost> {
         let received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
-        received.posts.iter().filter(|post| post.body["alarm"] == alarm).cloned().collect()
+        received
+            .posts
+            .iter()
+            .filter(|post| post.body["alarm"] == alarm)
+            .cloned()
+            .collect()
     }
 
-    /// Returns the accepted mails about `alarm` so far. Either the subject ends with its name, or the body lists it among other alarms.
+    /// Returns the accepted mails about `alarm` so far. Either the subject ends with its name, or
+    /// the body lists it among other alarms.
     #[must_use]
     pub fn mails(&self, alarm: &str) -> Vec<Mail> {
         let received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
-        // Quoted-printable encoding splits long lines, and ends each part with an equals sign (RFC 2045, 6.7).
-        let is_listed = |mail: &Mail| mail.text.replace("=\n", "").contains(&format!(", {alarm}: "));
-        let is_about = |mail: &&Mail| mail.header("Subject").is_some_and(|subject| subject.ends_with(alarm)) || is_listed(mail);
+        // Quoted-printable encoding splits long lines, and ends each part with an equals sign (RFC
+        // 2045, 6.7).
+        let is_listed = |mail: &Mail| {
+            mail.text
+                .replace("=\n", "")
+                .contains(&format!(", {alarm}: "))
+        };
+        let is_about = |mail: &&Mail| {
+            mail.header("Subject")
+                .is_some_and(|subject| subject.ends_with(alarm))
+                || is_listed(mail)
+        };
         received.mails.iter().filter(is_about).cloned().collect()
     }
 
     /// Returns all login attempts at the mail server so far.
     #[must_use]
     pub fn logins(&self) -> Vec<LoginAttempt> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner).logins.clone()
+        self.received
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .logins
+            .clone()
     }
 
     /// Returns the recipient addresses that the mail server rejected, once for each rejection.
     #[must_use]
     pub fn refused(&self) -> Vec<String> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner).refused.clone()
+        self.received
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .refused
+            .clone()
     }
 
     /// Returns the idempotency keys of all accepted webhook requests.
     #[must_use]
     pub fn keys(&self) -> BTreeSet<String> {
         let received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
-        received.posts.iter().filter(|post| post.accepted).map(|post| post.key.clone()).collect()
+        received
+            .posts
+            .iter()
+            .filter(|post| post.accepted)
+            .map(|post| post.key.clone())
+            .collect()
     }
 }
 
-async fn handle_post(State(mut inbox): State<Inbox>, headers: HeaderMap, body: String) -> (StatusCode, &'static str) {
-    let key = headers.get("idempotency-key").and_then(|key| key.to_str().ok()).unwrap_or_default().to_owned();
-    let Ok(body) = serde_json::from_str(&body) else { return (StatusCode::BAD_REQUEST, "") };
-    let success = if key.contains("#TEST#") { (StatusCode::OK, "queued") } else { (StatusCode::NO_CONTENT, "") };
+async fn handle_post(
+    State(mut inbox): State<Inbox>,
+    headers: HeaderMap,
+    body: String,
+) -> (StatusCode, &'static str) {
+    let key = headers
+        .get("idempotency-key")
+        .and_then(|key| key.to_str().ok())
+        .unwrap_or_default()
+        .to_owned();
+    let Ok(body) = serde_json::from_str(&body) else {
+        return (StatusCode::BAD_REQUEST, "");
+    };
+    let success = if key.contains("#TEST#") {
+        (StatusCode::OK, "queued")
+    } else {
+        (StatusCode::NO_CONTENT, "")
+    };
     let index = {
         let mut received = inbox.received();
-        received.posts.push(WebhookPost { key, body, accepted: false });
+        received.posts.push(WebhookPost {
+            key,
+            body,
+            accepted: false,
+        });
         received.posts.len() - 1
     };
-    // If the client disconnects while this waits, the handler is cancelled here and the request stays unaccepted.
+    // If the client disconnects while this waits, the handler is cancelled here and the request
+    // stays unaccepted.
     let accepted = inbox.should_accept().await;
     inbox.received().posts[index].accepted = accepted;
-    if accepted { success } else { (StatusCode::SERVICE_UNAVAILABLE, "") }
+    if accepted {
+        success
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "")
+    }
 }

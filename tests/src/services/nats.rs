@@ -40,20 +40,37 @@ impl Nats {
     /// # Errors
     /// Same as [`Self::start`].
     pub async fn start_encrypted() -> anyhow::Result<Self> {
-        let mut server = Self::prepare(&format!("{}tls {{ cert_file: cert.pem, key_file: key.pem }}\n", Self::jetstream()), true)?;
+        let mut server = Self::prepare(
+            &format!(
+                "{}tls {{ cert_file: cert.pem, key_file: key.pem }}\n",
+                Self::jetstream()
+            ),
+            true,
+        )?;
         let self_signed = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()])?;
         std::fs::write(server.certificate(), self_signed.cert.pem())?;
-        std::fs::write(server.folder.path().join("key.pem"), self_signed.signing_key.serialize_pem())?;
+        std::fs::write(
+            server.folder.path().join("key.pem"),
+            self_signed.signing_key.serialize_pem(),
+        )?;
         server.launch().await?;
         Ok(server)
     }
 
     fn prepare(settings: &str, is_encrypted: bool) -> anyhow::Result<Self> {
-        let server = Self { folder: TempDir::with_prefix("labkeeper-nats-")?, port: Port::reserve()?, process: None, is_encrypted };
+        let server = Self {
+            folder: TempDir::with_prefix("labkeeper-nats-")?,
+            port: Port::reserve()?,
+            process: None,
+            is_encrypted,
+        };
         let address = server.port.address();
         let password = PASSWORD.replace('"', "\\\"");
         let login = format!("authorization {{ user: {USER}, password: \"{password}\" }}\n");
-        std::fs::write(server.folder.path().join("server.conf"), format!("listen: \"{address}\"\n{login}{settings}"))?;
+        std::fs::write(
+            server.folder.path().join("server.conf"),
+            format!("listen: \"{address}\"\n{login}{settings}"),
+        )?;
         Ok(server)
     }
 
@@ -72,8 +89,16 @@ impl Nats {
         // The server resolves the paths in its configuration relative to its working directory.
         let script = "cd \"$0\" && exec \"$1\" -c server.conf";
         let args = ["-c", script, &folder, &program()?.display().to_string()];
-        self.process = Some(Process::start("nats-server", Path::new("sh"), &args, &self.folder.path().join("log"))?);
-        wait::until("the NATS server to respond", wait::SOON, || async { self.client().await.map(drop) }).await
+        self.process = Some(Process::start(
+            "nats-server",
+            Path::new("sh"),
+            &args,
+            &self.folder.path().join("log"),
+        )?);
+        wait::until("the NATS server to respond", wait::SOON, || async {
+            self.client().await.map(drop)
+        })
+        .await
     }
 
     /// Kills the server with SIGKILL, to simulate a host crash.
@@ -81,13 +106,20 @@ impl Nats {
     /// # Errors
     /// Fails if it is not running.
     pub fn kill9(&mut self) -> anyhow::Result<()> {
-        self.process.take().context("the NATS server is not running")?.kill9()
+        self.process
+            .take()
+            .context("the NATS server is not running")?
+            .kill9()
     }
 
     /// Returns the server's URL, without the password.
     #[must_use]
     pub fn url(&self) -> String {
-        format!("{}://{USER}@{}", if self.is_encrypted { "tls" } else { "nats" }, self.port.address())
+        format!(
+            "{}://{USER}@{}",
+            if self.is_encrypted { "tls" } else { "nats" },
+            self.port.address()
+        )
     }
 
     /// Returns the path of the server's PEM certificate, for a trust store.
@@ -107,28 +139,44 @@ impl Nats {
     /// # Errors
     /// Fails if the server does not respond.
     pub async fn client(&self) -> anyhow::Result<Context> {
-        let mut options = async_nats::ConnectOptions::with_user_and_password(USER.to_owned(), PASSWORD.to_owned());
+        let mut options = async_nats::ConnectOptions::with_user_and_password(
+            USER.to_owned(),
+            PASSWORD.to_owned(),
+        );
         if self.is_encrypted {
             options = options.add_root_certificates(self.certificate());
         }
         Ok(jetstream::new(options.connect(self.url()).await?))
     }
 
-    /// Returns the subject and payload of every message in `stream` that matches `subject`, in order.
+    /// Returns the subject and payload of every message in `stream` that matches `subject`, in
+    /// order.
     ///
     /// # Errors
     /// Fails if the server does not respond or the stream does not exist.
-    pub async fn messages(&self, stream: &str, subject: &str) -> anyhow::Result<Vec<(String, serde_json::Value)>> {
+    pub async fn messages(
+        &self,
+        stream: &str,
+        subject: &str,
+    ) -> anyhow::Result<Vec<(String, serde_json::Value)>> {
         let stream = self.client().await?.get_stream(stream).await?;
-        let config = OrderedConfig { filter_subject: subject.to_owned(), ..OrderedConfig::default() };
+        let config = OrderedConfig {
+            filter_subject: subject.to_owned(),
+            ..OrderedConfig::default()
+        };
         let consumer = stream.create_consumer(config).await?;
         let mut pending = consumer.cached_info().num_pending;
         let mut received = vec![];
         let mut messages = consumer.messages().await?;
         while pending > 0 {
-            let message = tokio::time::timeout(Duration::from_secs(10), messages.next()).await?.context("the message stream ended")??;
+            let message = tokio::time::timeout(Duration::from_secs(10), messages.next())
+                .await?
+                .context("the message stream ended")??;
             pending = message.info().map_err(anyhow::Error::from_boxed)?.pending;
-            received.push((message.subject.to_string(), serde_json::from_slice(&message.payload)?));
+            received.push((
+                message.subject.to_string(),
+                serde_json::from_slice(&message.payload)?,
+            ));
         }
         Ok(received)
     }
@@ -138,6 +186,8 @@ impl Nats {
 fn program() -> anyhow::Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-    let found = folders.map(|folder| folder.join("nats-server")).find(|program| program.exists());
+    let found = folders
+        .map(|folder| folder.join("nats-server"))
+        .find(|program| program.exists());
     found.context("nats-server is not installed (package nats-server)")
 }

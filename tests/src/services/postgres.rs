@@ -33,17 +33,32 @@ impl Postgres {
     /// Fails if PostgreSQL is not installed or does not start.
     pub async fn start() -> anyhow::Result<Self> {
         let folder = TempDir::with_prefix("labkeeper-postgres-")?;
-        let mut server = Self { folder, port: Port::reserve()?, process: None };
+        let mut server = Self {
+            folder,
+            port: Port::reserve()?,
+            process: None,
+        };
         let password = server.folder.path().join("password");
         std::fs::write(&password, PASSWORD)?;
         if rustix::process::getuid().is_root() {
-            run(Command::new("chown").args(["-R", "postgres"]).arg(server.folder.path()))?;
+            run(Command::new("chown")
+                .args(["-R", "postgres"])
+                .arg(server.folder.path()))?;
         }
         let argv = server_command(&program("initdb")?);
         let data = server.data_dir();
         let password = format!("--pwfile={}", password.display());
-        let options =
-            ["--username", USER, "--auth=scram-sha-256", &password, "--no-sync", "--encoding=UTF8", "--locale=C", "--pgdata", &data];
+        let options = [
+            "--username",
+            USER,
+            "--auth=scram-sha-256",
+            &password,
+            "--no-sync",
+            "--encoding=UTF8",
+            "--locale=C",
+            "--pgdata",
+            &data,
+        ];
         run(Command::new(&argv[0]).args(&argv[1..]).args(options))?;
         server.launch().await?;
         server.query_in("postgres", &format!("create database {DATABASE}"))?;
@@ -58,13 +73,34 @@ impl Postgres {
         let argv = server_command(&program("postgres")?);
         let data = self.data_dir();
         let port = self.port.address().port().to_string();
-        let settings = ["-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories=", "-c", "fsync=off"];
-        let args: Vec<&str> = argv[1..].iter().map(String::as_str).chain(["-D", &data, "-p", &port]).chain(settings).collect();
-        self.process = Some(Process::start("postgres", Path::new(&argv[0]), &args, &self.folder.path().join("log"))?);
-        wait::until("PostgreSQL to respond", wait::SOON, || async { self.query_in("postgres", "select 1").map(drop) }).await
+        let settings = [
+            "-c",
+            "listen_addresses=127.0.0.1",
+            "-c",
+            "unix_socket_directories=",
+            "-c",
+            "fsync=off",
+        ];
+        let args: Vec<&str> = argv[1..]
+            .iter()
+            .map(String::as_str)
+            .chain(["-D", &data, "-p", &port])
+            .chain(settings)
+            .collect();
+        self.process = Some(Process::start(
+            "postgres",
+            Path::new(&argv[0]),
+            &args,
+            &self.folder.path().join("log"),
+        )?);
+        wait::until("PostgreSQL to respond", wait::SOON, || async {
+            self.query_in("postgres", "select 1").map(drop)
+        })
+        .await
     }
 
-    /// Turns on TLS with a self-signed certificate for 127.0.0.1, and returns the certificate's path.
+    /// Turns on TLS with a self-signed certificate for 127.0.0.1, and returns the certificate's
+    /// path.
     ///
     /// # Errors
     /// Fails if the files cannot be written, or if the server does not respond.
@@ -72,7 +108,10 @@ impl Postgres {
         let self_signed = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()])?;
         let data = PathBuf::from(self.data_dir());
         let owner = std::fs::metadata(&data)?.uid();
-        for (name, text) in [("server.crt", self_signed.cert.pem()), ("server.key", self_signed.signing_key.serialize_pem())] {
+        for (name, text) in [
+            ("server.crt", self_signed.cert.pem()),
+            ("server.key", self_signed.signing_key.serialize_pem()),
+        ] {
             let path = data.join(name);
             std::fs::write(&path, text)?;
             std::fs::set_permissions(&path, Permissions::from_mode(0o600))?;
@@ -88,7 +127,10 @@ impl Postgres {
     /// # Errors
     /// Fails if it is not running.
     pub fn kill9(&mut self) -> anyhow::Result<()> {
-        self.process.take().context("PostgreSQL is not running")?.kill9()
+        self.process
+            .take()
+            .context("PostgreSQL is not running")?
+            .kill9()
     }
 
     /// Returns the URL of the database, without the password.
@@ -107,8 +149,13 @@ impl Postgres {
 
     fn query_in(&self, database: &str, sql: &str) -> anyhow::Result<Vec<String>> {
         let url = format!("postgresql://{USER}@{}/{database}", self.port.address());
-        let output = run(Command::new(program("psql")?).env("PGPASSWORD", PASSWORD).args(["-X", "-A", "-t", "-d", &url, "-c", sql]))?;
-        Ok(String::from_utf8(output.stdout)?.lines().map(str::to_owned).collect())
+        let output = run(Command::new(program("psql")?)
+            .env("PGPASSWORD", PASSWORD)
+            .args(["-X", "-A", "-t", "-d", &url, "-c", sql]))?;
+        Ok(String::from_utf8(output.stdout)?
+            .lines()
+            .map(str::to_owned)
+            .collect())
     }
 
     fn data_dir(&self) -> String {
@@ -118,8 +165,12 @@ impl Postgres {
 
 /// Returns the path of program `name` in the newest installed version.
 fn program(name: &str) -> anyhow::Result<PathBuf> {
-    let versions = std::fs::read_dir("/usr/lib/postgresql").context("PostgreSQL is not installed (package postgresql)")?;
-    let found = versions.filter_map(|version| Some(version.ok()?.path().join("bin").join(name))).filter(|path| path.exists()).max();
+    let versions = std::fs::read_dir("/usr/lib/postgresql")
+        .context("PostgreSQL is not installed (package postgresql)")?;
+    let found = versions
+        .filter_map(|version| Some(version.ok()?.path().join("bin").join(name)))
+        .filter(|path| path.exists())
+        .max();
     found.with_context(|| format!("{name} is not installed (package postgresql)"))
 }
 
@@ -129,11 +180,27 @@ fn server_command(program: &Path) -> Vec<String> {
         return vec![program];
     }
     // Changing the user clears the parent-death signal, so it has to be set again.
-    ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "--pdeathsig=KILL", &program].map(str::to_owned).to_vec()
+    [
+        "setpriv",
+        "--reuid=postgres",
+        "--regid=postgres",
+        "--clear-groups",
+        "--pdeathsig=KILL",
+        &program,
+    ]
+    .map(str::to_owned)
+    .to_vec()
 }
 
 fn run(command: &mut Command) -> anyhow::Result<Output> {
-    let output = command.current_dir("/").output().with_context(|| format!("{command:?}"))?;
-    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    let output = command
+        .current_dir("/")
+        .output()
+        .with_context(|| format!("{command:?}"))?;
+    ensure!(
+        output.status.success(),
+        "{command:?}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(output)
 }

@@ -1,4 +1,5 @@
-//! A third-party Modbus device: the pymodbus server in a Python process, controlled through its stdin.
+//! A third-party Modbus device: the pymodbus server in a Python process, controlled through its
+//! stdin.
 
 use crate::repo::root;
 use anyhow::{Context as _, ensure};
@@ -52,7 +53,11 @@ impl Pymodbus {
     async fn start_at(port: &str) -> anyhow::Result<(Self, String)> {
         let tests = root().join("tests");
         let python = tests.join(".venv/bin/python");
-        ensure!(python.exists(), "{} is missing: run `make setup`", python.display());
+        ensure!(
+            python.exists(),
+            "{} is missing: run `make setup`",
+            python.display()
+        );
         let mut process = Command::new("setpriv")
             .args(["--pdeathsig", "KILL"])
             .arg(python)
@@ -64,9 +69,22 @@ impl Pymodbus {
             .spawn()?;
         let input = process.stdin.take().context("a piped stdin")?;
         let output = BufReader::new(process.stdout.take().context("a piped stdout")?).lines();
-        let mut server = Self { _process: process, input, output };
-        let greeting = server.read_response().await.context("the Modbus server did not start")?;
-        Ok((server, greeting["listening"].as_str().context("the Modbus server reported no address")?.to_owned()))
+        let mut server = Self {
+            _process: process,
+            input,
+            output,
+        };
+        let greeting = server
+            .read_response()
+            .await
+            .context("the Modbus server did not start")?;
+        Ok((
+            server,
+            greeting["listening"]
+                .as_str()
+                .context("the Modbus server reported no address")?
+                .to_owned(),
+        ))
     }
 
     /// Stores a value in the device.
@@ -85,18 +103,29 @@ impl Pymodbus {
         Ok(self.request("read", layout, &Value::Null).await?["value"].take())
     }
 
-    async fn request(&mut self, op: &str, layout: &RegisterLayout, value: &Value) -> anyhow::Result<Value> {
+    async fn request(
+        &mut self,
+        op: &str,
+        layout: &RegisterLayout,
+        value: &Value,
+    ) -> anyhow::Result<Value> {
         let request = json!({
             "op": op, "table": layout.table, "address": layout.address, "cells": layout.count,
             "type": layout.kind, "word_order": layout.word_order, "value": value,
         });
-        self.input.write_all(format!("{request}\n").as_bytes()).await?;
+        self.input
+            .write_all(format!("{request}\n").as_bytes())
+            .await?;
         self.input.flush().await?;
         self.read_response().await
     }
 
     async fn read_response(&mut self) -> anyhow::Result<Value> {
-        let line = self.output.next_line().await?.context("the Modbus server has exited")?;
+        let line = self
+            .output
+            .next_line()
+            .await?
+            .context("the Modbus server has exited")?;
         Ok(serde_json::from_str(&line)?)
     }
 }

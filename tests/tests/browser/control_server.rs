@@ -1,5 +1,5 @@
-//! An HTTP server through which the browser tests control the cluster and the lab. A request is `POST /VERB/TARGET`. The verbs match those
-//! of the mock in `ui/mock`.
+//! An HTTP server through which the browser tests control the cluster and the lab. A request is
+//! `POST /VERB/TARGET`. The verbs match those of the mock in `ui/mock`.
 //!
 //! | verb | effect |
 //! |---|---|
@@ -29,7 +29,8 @@ use std::net::Ipv4Addr;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 
-/// The size of a clock step. It is above the clock alarm's threshold of 100 ms, and well below the 1 s offset at which a clock is ignored.
+/// The size of a clock step. It is above the clock alarm's threshold of 100 ms, and well below the
+/// 1 s offset at which a clock is ignored.
 const CLOCK_STEP_MS: i64 = 150;
 
 /// Receives control requests from the browser tests.
@@ -66,7 +67,10 @@ impl ControlServer {
 
     /// Waits for the next request.
     pub(crate) async fn next(&mut self) -> anyhow::Result<ControlRequest> {
-        self.requests.recv().await.context("the control server has stopped")
+        self.requests
+            .recv()
+            .await
+            .context("the control server has stopped")
     }
 }
 
@@ -75,7 +79,14 @@ async fn handle_request(
     Path((verb, target)): Path<(String, String)>,
 ) -> (StatusCode, String) {
     let (reply, response) = oneshot::channel();
-    let is_queued = requests.send(ControlRequest { verb, target, reply }).await.is_ok();
+    let is_queued = requests
+        .send(ControlRequest {
+            verb,
+            target,
+            reply,
+        })
+        .await
+        .is_ok();
     match response.await {
         Ok(Ok(body)) if is_queued => (StatusCode::OK, body),
         Ok(Err(error)) => (StatusCode::BAD_REQUEST, format!("{error:#}")),
@@ -86,7 +97,9 @@ async fn handle_request(
 impl ControlRequest {
     /// Executes the request and sends the result to the test.
     pub(crate) async fn execute(self, cluster: &mut Cluster) {
-        let result = execute(&self.verb, &self.target, cluster).await.with_context(|| format!("{} {}", self.verb, self.target));
+        let result = execute(&self.verb, &self.target, cluster)
+            .await
+            .with_context(|| format!("{} {}", self.verb, self.target));
         // The receiver is gone only if the test has timed out, and then it has already failed.
         let _ = self.reply.send(result);
     }
@@ -98,7 +111,11 @@ async fn execute(verb: &str, target: &str, cluster: &mut Cluster) -> anyhow::Res
         "freeze" => node(cluster, target)?.pause()?,
         "heal" => {
             let node = node(cluster, target)?;
-            if node.is_running() { node.resume()? } else { node.launch()? }
+            if node.is_running() {
+                node.resume()?
+            } else {
+                node.launch()?
+            }
         }
         "upgrade" => {
             let node = node(cluster, target)?;
@@ -123,12 +140,19 @@ async fn execute(verb: &str, target: &str, cluster: &mut Cluster) -> anyhow::Res
             }
             // The site time does not follow a clock jump until an admin accepts it.
             let cluster = &*cluster;
-            labkeeper_tests::harness::wait::until("the site to accept the new time", labkeeper_tests::harness::wait::SOON, || async {
-                let moved =
-                    cluster.run_on_admin_socket(0, &["cluster", "time", "correct", "--yes", "--json"]).await?.with_code(0)?.json()?;
-                anyhow::ensure!(moved["moved_ms"] != 0, "the jump is not detected yet");
-                Ok(())
-            })
+            labkeeper_tests::harness::wait::until(
+                "the site to accept the new time",
+                labkeeper_tests::harness::wait::SOON,
+                || async {
+                    let moved = cluster
+                        .run_on_admin_socket(0, &["cluster", "time", "correct", "--yes", "--json"])
+                        .await?
+                        .with_code(0)?
+                        .json()?;
+                    anyhow::ensure!(moved["moved_ms"] != 0, "the jump is not detected yet");
+                    Ok(())
+                },
+            )
             .await?;
         }
         "log" => return Ok(node(cluster, target)?.log()),
@@ -136,12 +160,16 @@ async fn execute(verb: &str, target: &str, cluster: &mut Cluster) -> anyhow::Res
         "clear" | "mend" => lab::set_condition(cluster, target, lab::Condition::Normal).await?,
         "silence" => cluster.plant.fault(target, "no_answer").await?,
         "wake" => cluster.plant.clear_fault(target).await?,
-        "memory" => return Ok(usage::resident_bytes(node(cluster, target)?.process()?.id())?.to_string()),
+        "memory" => {
+            return Ok(usage::resident_bytes(node(cluster, target)?.process()?.id())?.to_string());
+        }
         "writes" => {
             let writes = cluster.plant.writes().await?;
             let values: Vec<_> = writes
                 .into_iter()
-                .filter(|write| write.device == target && !write.claim && write.outcome == "applied")
+                .filter(|write| {
+                    write.device == target && !write.claim && write.outcome == "applied"
+                })
                 .map(|write| write.values)
                 .collect();
             return Ok(serde_json::to_string(&values)?);
@@ -152,5 +180,9 @@ async fn execute(verb: &str, target: &str, cluster: &mut Cluster) -> anyhow::Res
 }
 
 fn node<'a>(cluster: &'a mut Cluster, name: &str) -> anyhow::Result<&'a mut Node> {
-    cluster.nodes.iter_mut().find(|node| node.name == name).context("unknown node")
+    cluster
+        .nodes
+        .iter_mut()
+        .find(|node| node.name == name)
+        .context("unknown node")
 }

@@ -10,7 +10,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::time::sleep;
 
-/// Length of the preloaded history, in seconds. It is shorter than an hour, so that a one-hour trend also shows a range without data.
+/// Length of the preloaded history, in seconds. It is shorter than an hour, so that a one-hour
+/// trend also shows a range without data.
 const HISTORY_S: u32 = 2_400;
 /// The tags of the preloaded history, each with its mean value. Each has one sample per second.
 const HISTORY_TAGS: [(&str, f64); 4] = [
@@ -20,7 +21,8 @@ const HISTORY_TAGS: [(&str, f64); 4] = [
     ("cryo/chiller-1/temperature_setpoint", 18.0),
 ];
 
-/// The number of alarms that a flood raises in each of two segments. 200 in total are too many to handle one by one.
+/// The number of alarms that a flood raises in each of two segments. 200 in total are too many to
+/// handle one by one.
 const FLOOD_ALARMS: [(&str, usize); 2] = [("cryo", 110), ("laser", 90)];
 const ALARMS_PER_TAG: usize = 10;
 
@@ -41,16 +43,52 @@ struct SimulatedInput {
     abnormal: f32,
 }
 
-const fn input(target: &'static str, device: &'static str, register: u16, normal: f32, abnormal: f32) -> SimulatedInput {
-    SimulatedInput { target, device, register, normal, abnormal }
+const fn input(
+    target: &'static str,
+    device: &'static str,
+    register: u16,
+    normal: f32,
+    abnormal: f32,
+) -> SimulatedInput {
+    SimulatedInput {
+        target,
+        device,
+        register,
+        normal,
+        abnormal,
+    }
 }
 
 const INPUTS: [SimulatedInput; 11] = [
-    input("cryo/cryostat-1/cold_head/too_warm", "cryostat-1", 0, 4.21, 5.62),
-    input("cryo/cryostat-1/cold_head/too_cold", "cryostat-1", 0, 4.21, 3.5),
+    input(
+        "cryo/cryostat-1/cold_head/too_warm",
+        "cryostat-1",
+        0,
+        4.21,
+        5.62,
+    ),
+    input(
+        "cryo/cryostat-1/cold_head/too_cold",
+        "cryostat-1",
+        0,
+        4.21,
+        3.5,
+    ),
     input("cryo/cryostat-1/shield/range", "cryostat-1", 2, 41.8, 47.5),
-    input("magnet/magnet-1/helium_level/low", "magnet-1", 10, 71.4, 42.0),
-    input("vacuum/stand-1/gauge_high/high", "stand-1", 0, 3.1e-8, 8.8e-7),
+    input(
+        "magnet/magnet-1/helium_level/low",
+        "magnet-1",
+        10,
+        71.4,
+        42.0,
+    ),
+    input(
+        "vacuum/stand-1/gauge_high/high",
+        "stand-1",
+        0,
+        3.1e-8,
+        8.8e-7,
+    ),
     input("gas/gas-1/argon_bottle/low", "gas-1", 0, 164.0, 18.0),
     input("gas/gas-1/oxygen/range", "gas-1", 2, 20.8, 18.9),
     input("laser_water", "laser-1", 4, 21.0, 27.4),
@@ -59,8 +97,9 @@ const INPUTS: [SimulatedInput; 11] = [
     input("flood", "drill-laser", 0, 0.0, 1.0),
 ];
 
-/// Setpoints that exist before the tests start: `(tag, value, whether the tag must be selected first)`. The values are as wide as possible
-/// on screen.
+/// Setpoints that exist before the tests start:
+/// `(tag, value, whether the tag must be selected first)`. The values are as wide as possible on
+/// screen.
 const INITIAL_SETPOINTS: [(&str, &str, bool); 4] = [
     ("magnet/magnet-1/current", "-115.5", true),
     ("vacuum/stand-1/turbo_speed", "45000", false),
@@ -79,10 +118,16 @@ pub(crate) fn site() -> anyhow::Result<Lab> {
     for (segment, alarms) in FLOOD_ALARMS {
         let mut tags = String::new();
         for tag in 0..alarms / ALARMS_PER_TAG {
-            write!(tags, "probe_{tag:02} = {{ register = \"input:0\", type = \"f32\", alarms = [")?;
+            write!(
+                tags,
+                "probe_{tag:02} = {{ register = \"input:0\", type = \"f32\", alarms = ["
+            )?;
             for n in 0..ALARMS_PER_TAG {
                 let number = tag * ALARMS_PER_TAG + n + 1;
-                write!(tags, "{{ name = \"drill_{number}\", type = \"hi\", limit = 1.0, priority = \"high\" }}, ")?;
+                write!(
+                    tags,
+                    "{{ name = \"drill_{number}\", type = \"hi\", limit = 1.0, priority = \"high\" }}, "
+                )?;
             }
             writeln!(tags, "] }}")?;
         }
@@ -99,20 +144,30 @@ mode = { register = "holding:2", type = "u16", labels = { 0 = "standby", 1 = "ru
     site()?.device("cryo", "source-1", "bank", tags)
 }
 
-/// Returns three devices with 10,000 tags in total. Every tag changes on every poll, ten times a second. One tag per device is recorded.
+/// Returns three devices with 10,000 tags in total. Every tag changes on every poll, ten times a
+/// second. One tag per device is recorded.
 pub(crate) fn site_with_10k_tags() -> anyhow::Result<Lab> {
     let mut lab = Lab::empty().with_failback("1s");
     for (segment, home) in [("north", "lab-a"), ("middle", "lab-b"), ("south", "lab-c")] {
         let mut tags = String::from("recorded = { register = \"holding:0\", type = \"u32\" }\n");
         for tag in 0..3_333 {
-            writeln!(tags, "value-{tag:04} = {{ register = \"holding:0\", type = \"u32\", record = false }}")?;
+            writeln!(
+                tags,
+                "value-{tag:04} = {{ register = \"holding:0\", type = \"u32\", record = false }}"
+            )?;
         }
-        lab = lab.segment(segment, home).device(segment, &format!("rack-{segment}"), "bank", &tags)?;
+        lab = lab.segment(segment, home).device(
+            segment,
+            &format!("rack-{segment}"),
+            "bank",
+            &tags,
+        )?;
     }
     Ok(lab)
 }
 
-/// Writes a counter of hundredths of a second to the register that all tags of the device read. It is updated faster than it is polled.
+/// Writes a counter of hundredths of a second to the register that all tags of the device read. It
+/// is updated faster than it is polled.
 pub(crate) async fn run_counter(device: SocketAddr) -> anyhow::Result<()> {
     let started_at = Instant::now();
     loop {
@@ -122,7 +177,8 @@ pub(crate) async fn run_counter(device: SocketAddr) -> anyhow::Result<()> {
     }
 }
 
-/// Formats the results for [`site_with_10k_tags`] as a Markdown section. `rows` are the rows of its table.
+/// Formats the results for [`site_with_10k_tags`] as a Markdown section. `rows` are the rows of its
+/// table.
 pub(crate) fn report(rows: &str) -> String {
     let (machine, load) = (host_info::describe(), host_info::load_average());
     format!(
@@ -146,7 +202,10 @@ const COLUMNS: &str = "\
 /// Sets every input that the lab has to its normal value.
 pub(crate) async fn reset_inputs(cluster: &Cluster) -> anyhow::Result<()> {
     let devices = cluster.lab().segments_of_devices()?;
-    for input in INPUTS.iter().filter(|input| devices.contains_key(input.device)) {
+    for input in INPUTS
+        .iter()
+        .filter(|input| devices.contains_key(input.device))
+    {
         input.set(cluster, Condition::Normal).await?;
     }
     Ok(())
@@ -156,14 +215,21 @@ pub(crate) async fn reset_inputs(cluster: &Cluster) -> anyhow::Result<()> {
 pub(crate) async fn import_history(cluster: &Cluster, end: SystemTime) -> anyhow::Result<()> {
     let end = end.duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
     let mut csv = String::from("time");
-    HISTORY_TAGS.iter().for_each(|(tag, _)| csv.extend([",", tag]));
+    HISTORY_TAGS
+        .iter()
+        .for_each(|(tag, _)| csv.extend([",", tag]));
     for ago in (1..=HISTORY_S).rev() {
         write!(csv, "\n{}000", end - u64::from(ago))?;
         // The value oscillates by 1 % with a period of ten minutes.
         let factor = 1.0 + 0.01 * (f64::from(ago) / 600.0 * TAU).sin();
-        HISTORY_TAGS.iter().try_for_each(|(_, value)| write!(csv, ",{:.3}", value * factor))?;
+        HISTORY_TAGS
+            .iter()
+            .try_for_each(|(_, value)| write!(csv, ",{:.3}", value * factor))?;
     }
-    let (status, response) = cluster.nodes[0].client.post_text("/api/v1/history?actor=ann", csv).await?;
+    let (status, response) = cluster.nodes[0]
+        .client
+        .post_text("/api/v1/history?actor=ann", csv)
+        .await?;
     ensure!(status == 200, "{response}");
     Ok(())
 }
@@ -171,17 +237,35 @@ pub(crate) async fn import_history(cluster: &Cluster, end: SystemTime) -> anyhow
 /// Writes the initial setpoints as an operator would.
 pub(crate) async fn write_initial_setpoints(cluster: &Cluster) -> anyhow::Result<()> {
     for (tag, value, needs_select) in INITIAL_SETPOINTS {
-        let select: &[&str] = if needs_select { &["--select", "--yes"] } else { &[] };
-        let args = [&["set", "--as", "ann", "--wait", "verified"], select, &[tag, "--", value]].concat();
+        let select: &[&str] = if needs_select {
+            &["--select", "--yes"]
+        } else {
+            &[]
+        };
+        let args = [
+            &["set", "--as", "ann", "--wait", "verified"],
+            select,
+            &[tag, "--", value],
+        ]
+        .concat();
         cli::run(&cluster.endpoints(), &args).await?.with_code(0)?;
     }
     Ok(())
 }
 
 /// Sets the inputs of an alarm or interlock to their normal or abnormal values.
-pub(crate) async fn set_condition(cluster: &Cluster, target: &str, condition: Condition) -> anyhow::Result<()> {
-    let mut inputs = INPUTS.iter().filter(|input| input.target == target).peekable();
-    inputs.peek().context("no simulated input for this alarm or interlock")?;
+pub(crate) async fn set_condition(
+    cluster: &Cluster,
+    target: &str,
+    condition: Condition,
+) -> anyhow::Result<()> {
+    let mut inputs = INPUTS
+        .iter()
+        .filter(|input| input.target == target)
+        .peekable();
+    inputs
+        .peek()
+        .context("no simulated input for this alarm or interlock")?;
     for input in inputs {
         input.set(cluster, condition).await?;
     }
@@ -195,13 +279,22 @@ impl SimulatedInput {
             Condition::Abnormal => self.abnormal,
         };
         let bits = number.to_bits();
-        Plant::write_directly(address(cluster, self.device)?, self.register, &[(bits >> 16) as u16, bits as u16]).await
+        Plant::write_directly(
+            address(cluster, self.device)?,
+            self.register,
+            &[(bits >> 16) as u16, bits as u16],
+        )
+        .await
     }
 }
 
 /// Returns the address that a device listens on.
 fn address(cluster: &Cluster, device: &str) -> anyhow::Result<SocketAddr> {
     let site: toml::Table = cluster.lab().site_toml().parse()?;
-    let found = site.get("devices").and_then(|devices| devices.get(device)?.get("address")?.as_str());
-    Ok(found.with_context(|| format!("{device} has no address"))?.parse()?)
+    let found = site
+        .get("devices")
+        .and_then(|devices| devices.get(device)?.get("address")?.as_str());
+    Ok(found
+        .with_context(|| format!("{device} has no address"))?
+        .parse()?)
 }

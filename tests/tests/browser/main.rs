@@ -1,5 +1,5 @@
-//! Tests the web UI in a real browser against a real cluster. The specs in `tests/browser` control the browser. This program starts the
-//! cluster and injects the faults that the specs request.
+//! Tests the web UI in a real browser against a real cluster. The specs in `tests/browser` control
+//! the browser. This program starts the cluster and injects the faults that the specs request.
 
 mod control_server;
 mod lab;
@@ -23,14 +23,19 @@ const MEMBERS_SPEC: &str = "members";
 const AUTH_SPEC: &str = "closed";
 const BUDGETS_SPEC: &str = "budgets";
 /// Spec files that neither kill nor freeze a node, and so get the long lease.
-const SPECS_WITHOUT_NODE_FAULTS: [&str; 10] = ["alarms", "colours", "flood", "live", "look", "page", "past", "setpoint", "tags", "trends"];
+const SPECS_WITHOUT_NODE_FAULTS: [&str; 10] = [
+    "alarms", "colours", "flood", "live", "look", "page", "past", "setpoint", "tags", "trends",
+];
 
 /// Makes each spec file one test, so that the runner can time, select and overlap them.
 fn main() -> anyhow::Result<ExitCode> {
     let tests = specs()?.into_iter().map(|spec| {
         // The budgets are a benchmark that takes minutes: `make budgets`.
         let is_ignored = spec == BUDGETS_SPEC;
-        Trial::test(spec.clone(), move || run(&spec).map_err(|error| format!("{error:#}").into())).with_ignored_flag(is_ignored)
+        Trial::test(spec.clone(), move || {
+            run(&spec).map_err(|error| format!("{error:#}").into())
+        })
+        .with_ignored_flag(is_ignored)
     });
     Ok(libtest_mimic::run(&Arguments::from_args(), tests.collect()).exit_code())
 }
@@ -42,9 +47,20 @@ fn specs() -> anyhow::Result<BTreeSet<String>> {
     }
     let mut specs = BTreeSet::new();
     for entry in std::fs::read_dir(root().join("tests/browser"))? {
-        specs.extend(entry?.file_name().to_string_lossy().strip_suffix(".spec.ts").map(str::to_owned));
+        specs.extend(
+            entry?
+                .file_name()
+                .to_string_lossy()
+                .strip_suffix(".spec.ts")
+                .map(str::to_owned),
+        );
     }
-    ensure!([MEMBERS_SPEC, AUTH_SPEC, BUDGETS_SPEC].iter().all(|spec| specs.contains(*spec)), "a spec file is missing: {specs:?}");
+    ensure!(
+        [MEMBERS_SPEC, AUTH_SPEC, BUDGETS_SPEC]
+            .iter()
+            .all(|spec| specs.contains(*spec)),
+        "a spec file is missing: {specs:?}"
+    );
     Ok(specs)
 }
 
@@ -59,7 +75,8 @@ async fn run(spec: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Each spec file gets a fresh lab. Alarms count their activations for minutes, so earlier specs would trigger chatter and flood detection.
+/// Each spec file gets a fresh lab. Alarms count their activations for minutes, so earlier specs
+/// would trigger chatter and flood detection.
 async fn run_spec_in_new_lab(spec: &str) -> anyhow::Result<()> {
     let mut setup = Setup::new(3, lab::site()?);
     if SPECS_WITHOUT_NODE_FAULTS.contains(&spec) {
@@ -80,21 +97,43 @@ async fn run_spec_in_new_lab(spec: &str) -> anyhow::Result<()> {
 }
 
 async fn login_and_read_only_view_work_with_authentication() -> anyhow::Result<()> {
-    let mut cluster = Setup::new(3, lab::site_with_two_person_tag()?).with_clocks().uninitialised().await?;
+    let mut cluster = Setup::new(3, lab::site_with_two_person_tag()?)
+        .with_clocks()
+        .uninitialised()
+        .await?;
     let view = Port::reserve()?;
     let node = &mut cluster.nodes[2];
     node.stop().await?;
-    let listen = format!("[listen]\nview = \"{}\"\nview_for = \"token\"\n", view.address());
-    std::fs::write(node.config(), std::fs::read_to_string(node.config())?.replace("[listen]\n", &listen))?;
+    let listen = format!(
+        "[listen]\nview = \"{}\"\nview_for = \"token\"\n",
+        view.address()
+    );
+    std::fs::write(
+        node.config(),
+        std::fs::read_to_string(node.config())?.replace("[listen]\n", &listen),
+    )?;
     node.start().await?;
     lab::reset_inputs(&cluster).await?;
     cluster.initialize_with_auth().await?;
     cluster.apply().await?;
     cluster.wait_settled().await?;
-    let ca = cluster.nodes[0].data_dir().join("keys/ca.crt").display().to_string();
+    let ca = cluster.nodes[0]
+        .data_dir()
+        .join("keys/ca.crt")
+        .display()
+        .to_string();
     let token = cluster.admin_token()?;
     let view = format!("https://{}", view.address());
-    run_spec(&mut cluster, AUTH_SPEC, &[("LABKEEPER_TOKEN", &token), ("LABKEEPER_VIEW", &view), ("NODE_EXTRA_CA_CERTS", &ca)]).await?;
+    run_spec(
+        &mut cluster,
+        AUTH_SPEC,
+        &[
+            ("LABKEEPER_TOKEN", &token),
+            ("LABKEEPER_VIEW", &view),
+            ("NODE_EXTRA_CA_CERTS", &ca),
+        ],
+    )
+    .await?;
     cluster.finish()
 }
 
@@ -114,9 +153,18 @@ async fn web_ui_follows_node_upgrades_additions_and_removals() -> anyhow::Result
 async fn web_ui_stays_within_its_performance_budgets() -> anyhow::Result<()> {
     let mut cluster = Setup::new(3, lab::site_with_10k_tags()?).start().await?;
     let mut counters = JoinSet::new();
-    cluster.lab().devices().into_iter().for_each(|device| drop(counters.spawn(lab::run_counter(device))));
+    cluster
+        .lab()
+        .devices()
+        .into_iter()
+        .for_each(|device| drop(counters.spawn(lab::run_counter(device))));
     let results_file = cluster.dir().join("figures");
-    run_spec(&mut cluster, BUDGETS_SPEC, &[("LABKEEPER_FIGURES", &results_file.display().to_string())]).await?;
+    run_spec(
+        &mut cluster,
+        BUDGETS_SPEC,
+        &[("LABKEEPER_FIGURES", &results_file.display().to_string())],
+    )
+    .await?;
     let report = lab::report(&std::fs::read_to_string(results_file)?);
     println!("{report}");
     if let Some(path) = std::env::var_os("LABKEEPER_WRITE") {
@@ -125,10 +173,19 @@ async fn web_ui_stays_within_its_performance_budgets() -> anyhow::Result<()> {
     cluster.finish()
 }
 
-/// Runs one spec file and serves its control requests until it finishes. `LABKEEPER_ONLY` selects tests by title.
-async fn run_spec(cluster: &mut Cluster, spec: &str, environment: &[(&str, &str)]) -> anyhow::Result<()> {
+/// Runs one spec file and serves its control requests until it finishes. `LABKEEPER_ONLY` selects
+/// tests by title.
+async fn run_spec(
+    cluster: &mut Cluster,
+    spec: &str,
+    environment: &[(&str, &str)],
+) -> anyhow::Result<()> {
     let mut server = ControlServer::start().await?;
-    let urls: Vec<String> = cluster.nodes.iter().map(|node| node.client.url("")).collect();
+    let urls: Vec<String> = cluster
+        .nodes
+        .iter()
+        .map(|node| node.client.url(""))
+        .collect();
     let mut browser = tokio::process::Command::new("npm")
         .args(["test", "--prefix"])
         .arg(root().join("tests/browser"))
@@ -141,7 +198,8 @@ async fn run_spec(cluster: &mut Cluster, spec: &str, environment: &[(&str, &str)
     let status = loop {
         tokio::select! {
             status = browser.wait() => break status?,
-            // Execute the request here, not in the HTTP handler: a child process is killed when the task that started it ends.
+            // Execute the request here, not in the HTTP handler: a child process is killed when the
+            // task that started it ends.
             request = server.next() => request?.execute(cluster).await,
         }
     };

@@ -1,4 +1,5 @@
-//! Tests expression alarms, suppression rules and changes to an alarm's configuration on real nodes.
+//! Tests expression alarms, suppression rules and changes to an alarm's configuration on real
+//! nodes.
 
 use anyhow::ensure;
 use labkeeper_proto::v1;
@@ -32,14 +33,20 @@ alarms = [
 }
 
 async fn set_tag(cluster: &Cluster, tag: &str, value: u64) -> anyhow::Result<()> {
-    until_controlled(&cluster.clients(), tag, value, Instant::now()).await.map(drop)
+    until_controlled(&cluster.clients(), tag, value, Instant::now())
+        .await
+        .map(drop)
 }
 
 fn alarm_path(name: &str) -> String {
     format!("cryo/bank-cryo/judged/{name}")
 }
 
-async fn wait_for_state(client: &Client, name: &str, state: &str) -> anyhow::Result<v1::AlarmStatus> {
+async fn wait_for_state(
+    client: &Client,
+    name: &str,
+    state: &str,
+) -> anyhow::Result<v1::AlarmStatus> {
     wait::until(&format!("{name} to be {state}"), wait::SOON, || async {
         let status = alarm(client, &alarm_path(name)).await?;
         ensure!(status.state == state, "{status:?}");
@@ -51,7 +58,11 @@ async fn wait_for_state(client: &Client, name: &str, state: &str) -> anyhow::Res
 /// Returns an alarm's transitions, oldest first.
 async fn transitions(client: &Client, name: &str) -> anyhow::Result<Vec<String>> {
     let path = alarm_path(name);
-    let rows = journal(client).await?.into_iter().rev().filter(|row| row.alarm == path);
+    let rows = journal(client)
+        .await?
+        .into_iter()
+        .rev()
+        .filter(|row| row.alarm == path);
     Ok(rows.map(|row| row.transition).collect())
 }
 
@@ -72,12 +83,20 @@ async fn expression_alarm_can_use_tags_of_any_node() -> anyhow::Result<()> {
     cluster.plant.fault("bank-furnace", "no_answer").await?;
     wait::until("the expression to have a bad input", wait::SOON, || async {
         let status = alarm(client, &alarm_path("both")).await?;
-        ensure!(!status.bad_quality.is_empty() && status.active, "{status:?}");
+        ensure!(
+            !status.bad_quality.is_empty() && status.active,
+            "{status:?}"
+        );
         Ok(())
     })
     .await?;
     cluster.plant.clear_fault("bank-furnace").await?;
-    assert_eq!(wait_for_state(client, "both", "unacknowledged").await?.occurrence, 2);
+    assert_eq!(
+        wait_for_state(client, "both", "unacknowledged")
+            .await?
+            .occurrence,
+        2
+    );
     cluster.finish()
 }
 
@@ -91,18 +110,26 @@ async fn suppressed_alarm_is_announced_when_suppression_ends() -> anyhow::Result
     let status = wait_for_state(client, "high", "suppressed").await?;
     assert!(status.active && status.suppressed, "{status:?}");
     set_tag(&cluster, ALARM_INPUT, 5).await?;
-    wait::until("the condition to clear while suppressed", wait::SOON, || async {
-        let status = alarm(client, &alarm_path("high")).await?;
-        ensure!(!status.active && status.state == "suppressed", "{status:?}");
-        Ok(())
-    })
+    wait::until(
+        "the condition to clear while suppressed",
+        wait::SOON,
+        || async {
+            let status = alarm(client, &alarm_path("high")).await?;
+            ensure!(!status.active && status.state == "suppressed", "{status:?}");
+            Ok(())
+        },
+    )
     .await?;
     set_tag(&cluster, ALARM_INPUT, 120).await?;
     set_tag(&cluster, IDLE_FLAG, 0).await?;
     let status = wait_for_state(client, "high", "unacknowledged").await?;
     assert!(status.active && !status.suppressed, "{status:?}");
     let entries = transitions(client, "high").await?;
-    assert_eq!((entries[0].as_str(), entries[1].as_str()), ("RAISED", "SUPPRESSED"), "{entries:?}");
+    assert_eq!(
+        (entries[0].as_str(), entries[1].as_str()),
+        ("RAISED", "SUPPRESSED"),
+        "{entries:?}"
+    );
     assert!(entries.contains(&"UNSUPPRESSED".to_owned()), "{entries:?}");
     cluster.finish()
 }
@@ -124,10 +151,18 @@ async fn changed_alarm_is_reevaluated_and_removed_alarm_ends() -> anyhow::Result
     })
     .await?;
     wait_for_state(client, "high", "returned").await?;
-    assert!(alarm(client, &alarm_path("gone")).await.is_err(), "the removed alarm must not exist");
+    assert!(
+        alarm(client, &alarm_path("gone")).await.is_err(),
+        "the removed alarm must not exist"
+    );
     assert_eq!(transitions(client, "gone").await?, ["RAISED", "REMOVED"]);
     // Later readings are evaluated against the new limit.
     set_tag(&cluster, ALARM_INPUT, 301).await?;
-    assert_eq!(wait_for_state(client, "high", "unacknowledged").await?.occurrence, 2);
+    assert_eq!(
+        wait_for_state(client, "high", "unacknowledged")
+            .await?
+            .occurrence,
+        2
+    );
     cluster.finish()
 }

@@ -1,4 +1,5 @@
-//! Sends malformed bytes to every port and from devices. The node must keep running and report the errors.
+//! Sends malformed bytes to every port and from devices. The node must keep running and report the
+//! errors.
 
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::value::Kind;
@@ -25,10 +26,13 @@ const PREFIXES: [&[u8]; 5] = [
     b"\x00\x01\x00\x00\x00\x06\x01\x03\x00\x00\x00\x7d",
 ];
 
-/// Sends a prefix followed by random bytes, then reads until the peer closes the connection or two seconds pass.
+/// Sends a prefix followed by random bytes, then reads until the peer closes the connection or two
+/// seconds pass.
 async fn send_garbage(to: SocketAddr, prefix: &[u8], rng: &mut StdRng) -> anyhow::Result<()> {
     let mut socket = TcpStream::connect(to).await?;
-    let bytes: Vec<u8> = (0..rng.random_range(1..4_000)).map(|_| rng.random()).collect();
+    let bytes: Vec<u8> = (0..rng.random_range(1..4_000))
+        .map(|_| rng.random())
+        .collect();
     // The peer may close the connection at any point.
     let _ = socket.write_all(prefix).await;
     let _ = socket.write_all(&bytes).await;
@@ -42,17 +46,24 @@ async fn send_garbage(to: SocketAddr, prefix: &[u8], rng: &mut StdRng) -> anyhow
 async fn node_survives_garbage_on_its_ports() -> anyhow::Result<()> {
     let (seed, mut rng) = seed::from_environment();
     let mut cluster = Cluster::start(1).await?;
-    let ports = [cluster.nodes[0].grpc.address(), cluster.nodes[0].http.address()];
+    let ports = [
+        cluster.nodes[0].grpc.address(),
+        cluster.nodes[0].http.address(),
+    ];
     for _ in 0..8 {
         for prefix in PREFIXES {
             for port in ports {
-                send_garbage(port, prefix, &mut rng).await.with_context(|| format!("LABKEEPER_SEED={seed}"))?;
+                send_garbage(port, prefix, &mut rng)
+                    .await
+                    .with_context(|| format!("LABKEEPER_SEED={seed}"))?;
             }
         }
     }
     cluster.nodes[0].process()?.ensure_running()?;
     cluster.wait_settled().await?;
-    cluster.set(0, setpoint("cryo/bank-cryo/gain", Kind::Number(1.0))).await?;
+    cluster
+        .set(0, setpoint("cryo/bank-cryo/gain", Kind::Number(1.0)))
+        .await?;
     cluster.finish()
 }
 
@@ -60,10 +71,19 @@ async fn node_survives_garbage_on_its_ports() -> anyhow::Result<()> {
 async fn simulated_device_survives_garbage_on_its_port() -> anyhow::Result<()> {
     let (seed, mut rng) = seed::from_environment();
     let cluster = Cluster::start(1).await?;
-    let site = cluster.nodes[0].client.site().get_site(v1::GetSiteRequest::default()).await?.into_inner().site.unwrap_or_default();
+    let site = cluster.nodes[0]
+        .client
+        .site()
+        .get_site(v1::GetSiteRequest::default())
+        .await?
+        .into_inner()
+        .site
+        .unwrap_or_default();
     let device: SocketAddr = site.devices["bank-cryo"].address.parse()?;
     for prefix in PREFIXES.iter().cycle().take(20) {
-        send_garbage(device, prefix, &mut rng).await.with_context(|| format!("LABKEEPER_SEED={seed}"))?;
+        send_garbage(device, prefix, &mut rng)
+            .await
+            .with_context(|| format!("LABKEEPER_SEED={seed}"))?;
     }
     cluster.wait_settled().await?;
     cluster.finish()
@@ -73,12 +93,17 @@ async fn simulated_device_survives_garbage_on_its_port() -> anyhow::Result<()> {
 async fn serve_garbage(listener: TcpListener, seed: u64) {
     let mut rng: StdRng = rand::SeedableRng::seed_from_u64(seed);
     loop {
-        let Ok((mut socket, _)) = listener.accept().await else { return };
+        let Ok((mut socket, _)) = listener.accept().await else {
+            return;
+        };
         let mut request = [0; 256];
         while let Ok(1..) = socket.read(&mut request).await {
-            let mut response: Vec<u8> = (0..rng.random_range(1..300)).map(|_| rng.random()).collect();
+            let mut response: Vec<u8> = (0..rng.random_range(1..300))
+                .map(|_| rng.random())
+                .collect();
             if rng.random_ratio(1, 2) && response.len() > 8 {
-                // Echo the request's transaction id and give a plausible length, to reach deeper into the client's parser.
+                // Echo the request's transaction id and give a plausible length, to reach deeper
+                // into the client's parser.
                 response[..5].copy_from_slice(&request[..5]);
             }
             if socket.write_all(&response).await.is_err() || rng.random_ratio(1, 4) {
@@ -92,7 +117,10 @@ async fn serve_garbage(listener: TcpListener, seed: u64) {
 async fn garbage_from_one_device_does_not_affect_other_devices() -> anyhow::Result<()> {
     let (seed, _) = seed::from_environment();
     let port = Port::reserve()?;
-    tokio::spawn(serve_garbage(TcpListener::bind(port.address()).await?, seed));
+    tokio::spawn(serve_garbage(
+        TcpListener::bind(port.address()).await?,
+        seed,
+    ));
     let faulty_device = format!(
         "\n[devices.babbler]\nsegment = \"cryo\"\ndriver = \"modbus-tcp\"\naddress = \"{}\"\npoll = \"20ms\"\ntimeout = \"100ms\"\n\n\
          [devices.babbler.tags.t]\nregister = \"holding:0\"\ntype = \"f32\"\naccess = \"rw\"\n",
@@ -100,19 +128,43 @@ async fn garbage_from_one_device_does_not_affect_other_devices() -> anyhow::Resu
     );
     // The plant must not simulate this device, so it is added to the site in a second step.
     let cluster = Cluster::with_lab(1, Lab::for_nodes(1)?).await?;
-    std::fs::write(cluster.site_file(), format!("{}{faulty_device}", cluster.lab().site_toml()))?;
+    std::fs::write(
+        cluster.site_file(),
+        format!("{}{faulty_device}", cluster.lab().site_toml()),
+    )?;
     cluster.apply().await?;
     let client = &cluster.nodes[0].client;
     let has_bad_quality = || async {
         let reading = client.reading("cryo/babbler/t").await?;
-        ensure!(matches!(quality(&reading), Quality::BadProtocol | Quality::BadTimeout | Quality::BadCommFailure), "{reading:?}");
+        ensure!(
+            matches!(
+                quality(&reading),
+                Quality::BadProtocol | Quality::BadTimeout | Quality::BadCommFailure
+            ),
+            "{reading:?}"
+        );
         Ok(())
     };
-    wait::until("the faulty device to have bad quality", wait::SOON, has_bad_quality).await?;
-    let write = client.set(setpoint("cryo/babbler/t", Kind::Number(1.0))).await?;
-    assert!(write.revision > 0, "the command must be accepted even though the device is faulty");
+    wait::until(
+        "the faulty device to have bad quality",
+        wait::SOON,
+        has_bad_quality,
+    )
+    .await?;
+    let write = client
+        .set(setpoint("cryo/babbler/t", Kind::Number(1.0)))
+        .await?;
+    assert!(
+        write.revision > 0,
+        "the command must be accepted even though the device is faulty"
+    );
     for reading in client.readings("*/bank-*/*").await? {
-        assert_eq!(quality(&reading), Quality::Good, "{} is affected by the faulty device (LABKEEPER_SEED={seed})", reading.tag);
+        assert_eq!(
+            quality(&reading),
+            Quality::Good,
+            "{} is affected by the faulty device (LABKEEPER_SEED={seed})",
+            reading.tag
+        );
     }
     cluster.finish()
 }
@@ -128,13 +180,21 @@ async fn each_device_fault_maps_to_a_quality_and_recovers() -> anyhow::Result<()
         ("disconnect", &[Quality::BadCommFailure]),
     ] {
         cluster.plant.fault("bank-cryo", fault).await?;
-        wait::until(&format!("{expected:?} under {fault}"), wait::SOON, || async {
-            let actual = quality(&client.reading("cryo/bank-cryo/gain").await?);
-            ensure!(expected.contains(&actual), "{actual:?}");
-            Ok(())
-        })
+        wait::until(
+            &format!("{expected:?} under {fault}"),
+            wait::SOON,
+            || async {
+                let actual = quality(&client.reading("cryo/bank-cryo/gain").await?);
+                ensure!(expected.contains(&actual), "{actual:?}");
+                Ok(())
+            },
+        )
         .await?;
-        assert_eq!(quality(&client.reading("furnace/bank-furnace/gain").await?), Quality::Good, "another device is affected by {fault}");
+        assert_eq!(
+            quality(&client.reading("furnace/bank-furnace/gain").await?),
+            Quality::Good,
+            "another device is affected by {fault}"
+        );
         cluster.plant.clear_fault("bank-cryo").await?;
         cluster.wait_settled().await?;
     }
@@ -146,14 +206,30 @@ async fn malformed_and_oversized_requests_are_refused_with_a_code() -> anyhow::R
     let cluster = Cluster::start(1).await?;
     let client = &cluster.nodes[0].client;
     let http = reqwest::Client::new();
-    for (body, code) in [("", "LAB5001"), ("{", "LAB5001"), ("{\"colour\": 1}", "LAB5001"), ("[]", "LAB5001")] {
-        let response = http.post(client.url("/api/v1/commands")).body(body).send().await?;
+    for (body, code) in [
+        ("", "LAB5001"),
+        ("{", "LAB5001"),
+        ("{\"colour\": 1}", "LAB5001"),
+        ("[]", "LAB5001"),
+    ] {
+        let response = http
+            .post(client.url("/api/v1/commands"))
+            .body(body)
+            .send()
+            .await?;
         assert_eq!(response.status().as_u16(), 400, "{body:?}");
         let error: v1::Error = serde_json::from_str(&response.text().await?)?;
-        assert!(error.code == code && !error.message.is_empty() && !error.remedy.is_empty(), "{body:?}: {error:?}");
+        assert!(
+            error.code == code && !error.message.is_empty() && !error.remedy.is_empty(),
+            "{body:?}: {error:?}"
+        );
     }
     // One byte more than the limit of 32 MiB.
-    let response = http.post(client.url("/api/v1/commands")).body(vec![b' '; (32 << 20) + 1]).send().await?;
+    let response = http
+        .post(client.url("/api/v1/commands"))
+        .body(vec![b' '; (32 << 20) + 1])
+        .send()
+        .await?;
     assert_eq!(response.status().as_u16(), 413);
     let error: v1::Error = serde_json::from_str(&response.text().await?)?;
     assert_eq!(error.code, "LAB5005");
@@ -161,9 +237,22 @@ async fn malformed_and_oversized_requests_are_refused_with_a_code() -> anyhow::R
     let mut huge = setpoint("cryo/bank-cryo/gain", Kind::Number(1.0));
     huge.reason = "x".repeat(33 << 20);
     let status = client.set(huge).await.expect_err("too large");
-    assert!(matches!(status.code(), tonic::Code::OutOfRange | tonic::Code::ResourceExhausted | tonic::Code::InvalidArgument), "{status}");
-    let many = v1::GetTagsRequest { selectors: vec!["**".into(); 10_000], linearizable: false, ..Default::default() };
-    assert_eq!(lab_code(&client.tags().get_tags(many).await.expect_err("too many")), "LAB5004");
+    assert!(
+        matches!(
+            status.code(),
+            tonic::Code::OutOfRange | tonic::Code::ResourceExhausted | tonic::Code::InvalidArgument
+        ),
+        "{status}"
+    );
+    let many = v1::GetTagsRequest {
+        selectors: vec!["**".into(); 10_000],
+        linearizable: false,
+        ..Default::default()
+    };
+    assert_eq!(
+        lab_code(&client.tags().get_tags(many).await.expect_err("too many")),
+        "LAB5004"
+    );
     cluster.wait_settled().await?;
     assert!(cluster.plant.writes().await?.is_empty());
     cluster.finish()

@@ -1,5 +1,5 @@
-//! Tests a single-node site that loses the end of its log, its keys or all its data. The node never continues silently and never turns
-//! authentication off.
+//! Tests a single-node site that loses the end of its log, its keys or all its data. The node never
+//! continues silently and never turns authentication off.
 
 use crate::backups::{CRYO, expect_failure, wait_for_value};
 use anyhow::{Context as _, ensure};
@@ -11,16 +11,28 @@ use std::path::PathBuf;
 
 /// Returns the path of the newest log file, its contents, and the offset at which its records end.
 fn newest_log_file(node: &Node) -> anyhow::Result<(PathBuf, Vec<u8>, usize)> {
-    let path = std::fs::read_dir(node.data_dir().join("entries"))?.flatten().map(|entry| entry.path()).max().context("a file")?;
+    let path = std::fs::read_dir(node.data_dir().join("entries"))?
+        .flatten()
+        .map(|entry| entry.path())
+        .max()
+        .context("a file")?;
     let bytes = std::fs::read(&path)?;
-    let end = bytes.iter().rposition(|byte| *byte != 0).context("a record")? + 1;
+    let end = bytes
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .context("a record")?
+        + 1;
     Ok((path, bytes, end))
 }
 
 async fn expect_start_failure(node: &mut Node, exit_code: i32, error: &str) -> anyhow::Result<()> {
     node.launch()?;
     let status = node.process()?.wait_for_exit(wait::SOON).await?;
-    ensure!(status.code() == Some(exit_code) && node.process()?.log_tail(3).contains(error), "{status}: {}", node.log());
+    ensure!(
+        status.code() == Some(exit_code) && node.process()?.log_tail(3).contains(error),
+        "{status}: {}",
+        node.log()
+    );
     Ok(())
 }
 
@@ -30,7 +42,10 @@ async fn log_missing_a_revocation_is_rejected_until_recovered() -> anyhow::Resul
     let token = cluster.create_token("scan", &["operator"]).await?;
     set_and_verify_each(&cluster.clients(), CRYO, 1..2).await?;
     let (_, _, before_revocation) = newest_log_file(&cluster.nodes[0])?;
-    cluster.run_as_admin(&["token", "revoke", &token.id]).await?.with_code(0)?;
+    cluster
+        .run_as_admin(&["token", "revoke", &token.id])
+        .await?
+        .with_code(0)?;
     cluster.nodes[0].kill9()?;
     let (path, mut bytes, _) = newest_log_file(&cluster.nodes[0])?;
     std::fs::write(&path, &bytes[..before_revocation])?;
@@ -39,9 +54,24 @@ async fn log_missing_a_revocation_is_rejected_until_recovered() -> anyhow::Resul
     std::fs::write(&path, bytes)?;
     expect_start_failure(&mut cluster.nodes[0], 2, "log_truncated").await?;
 
-    let recovered = run_line(&mut cluster, 0, "labkeeper cluster recover --yes && systemctl start labkeeper").await?.with_code(0)?;
-    ensure!(recovered.err.contains("repeat any later revocations"), "{recovered:?}");
-    ensure!(wait_for_value(&cluster.nodes[0].client, CRYO, 1).await?.hold.is_some(), "the setpoint may be outdated, so it must be on hold");
+    let recovered = run_line(
+        &mut cluster,
+        0,
+        "labkeeper cluster recover --yes && systemctl start labkeeper",
+    )
+    .await?
+    .with_code(0)?;
+    ensure!(
+        recovered.err.contains("repeat any later revocations"),
+        "{recovered:?}"
+    );
+    ensure!(
+        wait_for_value(&cluster.nodes[0].client, CRYO, 1)
+            .await?
+            .hold
+            .is_some(),
+        "the setpoint may be outdated, so it must be on hold"
+    );
     cluster.finish()
 }
 
@@ -72,8 +102,13 @@ async fn authentication_stays_on_after_losing_keys_or_data() -> anyhow::Result<(
     cluster.nodes[0].stop().await?;
     std::fs::remove_file(data_dir.join("keys/ring"))?;
     expect_start_failure(&mut cluster.nodes[0], 1, "LAB8112").await?;
-    let recovered = run_line(&mut cluster, 0, "labkeeper cluster recover --yes").await?.with_code(0)?;
-    ensure!(recovered.err.contains("a new CA is created"), "{recovered:?}");
+    let recovered = run_line(&mut cluster, 0, "labkeeper cluster recover --yes")
+        .await?
+        .with_code(0)?;
+    ensure!(
+        recovered.err.contains("a new CA is created"),
+        "{recovered:?}"
+    );
     cluster.nodes[0].launch()?;
     cluster.use_credentials()?;
     set_and_verify_each(&cluster.clients(), CRYO, 2..3).await?;
@@ -86,9 +121,21 @@ async fn authentication_stays_on_after_losing_keys_or_data() -> anyhow::Result<(
     expect_start_failure(&mut cluster.nodes[0], 1, "LAB1007").await?;
     cluster.nodes[0].client = cluster.nodes[0].client.without_token().without_tls();
     cluster.nodes[0].start().await?;
-    for (init, text) in [("init", "must be set up by its administrator"), ("init --closed", "requires its setup code")] {
-        expect_failure(&mut cluster, 0, &format!("LABKEEPER_CREDENTIALS=none labkeeper cluster {init}"), (1, text)).await?;
+    for (init, text) in [
+        ("init", "must be set up by its administrator"),
+        ("init --closed", "requires its setup code"),
+    ] {
+        expect_failure(
+            &mut cluster,
+            0,
+            &format!("LABKEEPER_CREDENTIALS=none labkeeper cluster {init}"),
+            (1, text),
+        )
+        .await?;
     }
-    cluster.run_on_admin_socket(0, &["cluster", "init", "--closed"]).await?.with_code(0)?;
+    cluster
+        .run_on_admin_socket(0, &["cluster", "init", "--closed"])
+        .await?
+        .with_code(0)?;
     cluster.finish()
 }

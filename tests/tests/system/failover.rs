@@ -1,8 +1,9 @@
-//! Tests a leader crash in the middle of a command. The client retries with the same id and gets the original outcome, and the device
-//! receives one write.
+//! Tests a leader crash in the middle of a command. The client retries with the same id and gets
+//! the original outcome, and the device receives one write.
 //!
-//! The time of the crash is random, so that over several rounds it falls before the proposal, during replication, and after the response.
-//! `LABKEEPER_ROUNDS` sets the number of rounds. `LABKEEPER_SEED` reproduces a run.
+//! The time of the crash is random, so that over several rounds it falls before the proposal,
+//! during replication, and after the response. `LABKEEPER_ROUNDS` sets the number of rounds.
+//! `LABKEEPER_SEED` reproduces a run.
 
 use anyhow::ensure;
 use labkeeper_proto::v1::value::Kind;
@@ -14,10 +15,12 @@ use labkeeper_tests::{Cluster, Lab};
 use rand::RngExt as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The maximum delay between sending the request and killing the leader. A debug build verifies a command in 20 to 60 ms, so most kills hit
-/// the command in progress and some come after the response.
+/// The maximum delay between sending the request and killing the leader. A debug build verifies a
+/// command in 20 to 60 ms, so most kills hit the command in progress and some come after the
+/// response.
 const KILL_DELAY_MAX: Duration = Duration::from_millis(80);
-/// The deadline of a command whose owner is killed during the write. The write is sent about 300 ms after the command.
+/// The deadline of a command whose owner is killed during the write. The write is sent about 300 ms
+/// after the command.
 const DEADLINE_AFTER: Duration = Duration::from_secs(2);
 
 #[tokio::test]
@@ -28,15 +31,25 @@ async fn command_retried_after_leader_crash_is_executed_once() -> anyhow::Result
     for round in 0..rounds {
         let description = format!("round {round} of {rounds}, LABKEEPER_SEED={seed}");
         let kill_delay = rng.random_range(Duration::ZERO..KILL_DELAY_MAX);
-        let got_response = one_round(&mut cluster, round, kill_delay).await.map_err(|error| error.context(description))?;
-        println!("round {round}: killed after {kill_delay:?}, first response {}", if got_response { "arrived" } else { "lost" });
+        let got_response = one_round(&mut cluster, round, kill_delay)
+            .await
+            .map_err(|error| error.context(description))?;
+        println!(
+            "round {round}: killed after {kill_delay:?}, first response {}",
+            if got_response { "arrived" } else { "lost" }
+        );
     }
     cluster.finish()
 }
 
-async fn one_round(cluster: &mut Cluster, round: u32, kill_delay: Duration) -> anyhow::Result<bool> {
+async fn one_round(
+    cluster: &mut Cluster,
+    round: u32,
+    kill_delay: Duration,
+) -> anyhow::Result<bool> {
     let leader = cluster.leader().await?;
-    // Choose a segment whose owner survives. This test is about the command path, not about a takeover.
+    // Choose a segment whose owner survives. This test is about the command path, not about a
+    // takeover.
     let segment = ["cryo", "furnace", "vacuum"][(leader + 1) % 3];
     let device = format!("bank-{segment}");
     let value = 1_000 + u64::from(round);
@@ -64,13 +77,20 @@ async fn one_round(cluster: &mut Cluster, round: u32, kill_delay: Duration) -> a
         expect_same_outcome(&outcome, &cluster.set(node, request.clone()).await?)?;
     }
     let writes = cluster.plant.writes_to(&device, "holding", 10).await?;
-    let write_count = writes.iter().filter(|w| u64::from(w.values[0]) << 16 | u64::from(w.values[1]) == value).count();
-    ensure!(write_count == 1, "the device saw {write_count} writes of {value}: {writes:#?}");
+    let write_count = writes
+        .iter()
+        .filter(|w| u64::from(w.values[0]) << 16 | u64::from(w.values[1]) == value)
+        .count();
+    ensure!(
+        write_count == 1,
+        "the device saw {write_count} writes of {value}: {writes:#?}"
+    );
     Ok(first_response.is_ok())
 }
 
-/// The device has the value, the owner dies before the response arrives, and the deadline passes while the owner is down. The state
-/// `expired` would be wrong, because it means that the write never started.
+/// The device has the value, the owner dies before the response arrives, and the deadline passes
+/// while the owner is down. The state `expired` would be wrong, because it means that the write
+/// never started.
 #[tokio::test]
 async fn command_is_not_expired_if_its_owner_died_while_writing() -> anyhow::Result<()> {
     let mut cluster = Cluster::with_lab(3, Lab::for_nodes(3)?.with_device_timeout("1s")).await?;
@@ -81,7 +101,14 @@ async fn command_is_not_expired_if_its_owner_died_while_writing() -> anyhow::Res
     request.deadline_unix_ms = i64::try_from(deadline.as_millis())?;
     let id = cluster.set(1, request).await?.id;
     wait::until("the write to reach the device", wait::SOON, || async {
-        ensure!(!cluster.plant.writes_to("bank-cryo", "holding", 14).await?.is_empty(), "no write yet");
+        ensure!(
+            !cluster
+                .plant
+                .writes_to("bank-cryo", "holding", 14)
+                .await?
+                .is_empty(),
+            "no write yet"
+        );
         Ok(())
     })
     .await?;
@@ -92,19 +119,34 @@ async fn command_is_not_expired_if_its_owner_died_while_writing() -> anyhow::Res
     tokio::time::sleep(DEADLINE_AFTER + Duration::from_secs(4)).await;
     cluster.leader().await?;
     let state = cluster.nodes[1].client.command(&id).await?.state();
-    assert_ne!(state, CommandState::Expired, "the device has the value, but the command is reported as never started");
+    assert_ne!(
+        state,
+        CommandState::Expired,
+        "the device has the value, but the command is reported as never started"
+    );
     cluster.nodes[0].start().await?;
     cluster.wait_settled().await?;
-    wait::until("the command to be verified or unknown", wait::SOON, || async {
-        let state = cluster.nodes[1].client.command(&id).await?.state();
-        ensure!(matches!(state, CommandState::Verified | CommandState::Unknown), "{state:?}");
-        Ok(())
-    })
+    wait::until(
+        "the command to be verified or unknown",
+        wait::SOON,
+        || async {
+            let state = cluster.nodes[1].client.command(&id).await?.state();
+            ensure!(
+                matches!(state, CommandState::Verified | CommandState::Unknown),
+                "{state:?}"
+            );
+            Ok(())
+        },
+    )
     .await?;
     cluster.finish()
 }
 
-async fn wait_until_verified(cluster: &Cluster, node: usize, id: &str) -> anyhow::Result<v1::Command> {
+async fn wait_until_verified(
+    cluster: &Cluster,
+    node: usize,
+    id: &str,
+) -> anyhow::Result<v1::Command> {
     let client = &cluster.nodes[node % 3].client;
     wait::until("the command to be verified", wait::SOON, || async {
         let command = client.command(id).await?;
@@ -116,6 +158,9 @@ async fn wait_until_verified(cluster: &Cluster, node: usize, id: &str) -> anyhow
 
 fn expect_same_outcome(first: &v1::Command, retried: &v1::Command) -> anyhow::Result<()> {
     let outcome = |c: &v1::Command| (c.id.clone(), c.revision, c.log_index, c.value.clone());
-    ensure!(outcome(first) == outcome(retried), "the first outcome was {first:#?}, then {retried:#?}");
+    ensure!(
+        outcome(first) == outcome(retried),
+        "the first outcome was {first:#?}, then {retried:#?}"
+    );
     Ok(())
 }

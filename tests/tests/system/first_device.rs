@@ -1,4 +1,5 @@
-//! Runs `docs/start/first-device.md` exactly as written, except for its ports. Also tests device profiles and value labels.
+//! Runs `docs/start/first-device.md` exactly as written, except for its ports. Also tests device
+//! profiles and value labels.
 
 use anyhow::{Context as _, bail, ensure};
 use labkeeper_tests::Client;
@@ -23,25 +24,39 @@ struct TutorialSession {
 }
 
 impl TutorialSession {
-    /// Writes each file of the tutorial, runs each command, and checks the output that the tutorial shows.
+    /// Writes each file of the tutorial, runs each command, and checks the output that the tutorial
+    /// shows.
     async fn run_tutorial() -> anyhow::Result<Self> {
         let ports = [Port::reserve()?, Port::reserve()?, Port::reserve()?];
-        let mut session = Self { running: vec![], dir: tempfile::tempdir()?, ports };
-        let page = ADDRESSES
-            .iter()
-            .zip(&session.ports)
-            .fold(std::fs::read_to_string(labkeeper_tests::repo::root().join(TUTORIAL))?, |page, (address, port)| {
-                page.replace(address, &port.address().to_string())
-            });
+        let mut session = Self {
+            running: vec![],
+            dir: tempfile::tempdir()?,
+            ports,
+        };
+        let page = ADDRESSES.iter().zip(&session.ports).fold(
+            std::fs::read_to_string(labkeeper_tests::repo::root().join(TUTORIAL))?,
+            |page, (address, port)| page.replace(address, &port.address().to_string()),
+        );
         let page = page.replace("\"data\"", &format!("'{}'", session.path("data").display()));
         let mut printed = String::new();
         for [before, block] in page.split("```").collect::<Vec<_>>().as_chunks().0 {
-            match block.split_once('\n').context("the code block has only one line")? {
-                ("toml" | "csv", text) => std::fs::write(session.path(before.rsplit('`').nth(1).context("the file's name")?), text)?,
-                ("text", shown) => ensure!(printed.contains(shown.trim()), "the tutorial shows\n{shown}but the program printed\n{printed}"),
+            match block
+                .split_once('\n')
+                .context("the code block has only one line")?
+            {
+                ("toml" | "csv", text) => std::fs::write(
+                    session.path(before.rsplit('`').nth(1).context("the file's name")?),
+                    text,
+                )?,
+                ("text", shown) => ensure!(
+                    printed.contains(shown.trim()),
+                    "the tutorial shows\n{shown}but the program printed\n{printed}"
+                ),
                 ("sh", lines) => {
                     for line in lines.lines() {
-                        printed = session.execute(line.trim_start_matches("labkeeper ")).await?;
+                        printed = session
+                            .execute(line.trim_start_matches("labkeeper "))
+                            .await?;
                     }
                 }
                 (other, _) => bail!("unsupported code block type: {other}"),
@@ -63,15 +78,32 @@ impl TutorialSession {
     }
 
     async fn run(&self, line: &str) -> anyhow::Result<cli::CliOutput> {
-        cli::run(&self.ports[1].address().to_string(), &self.split_args(line).iter().map(String::as_str).collect::<Vec<_>>()).await
+        cli::run(
+            &self.ports[1].address().to_string(),
+            &self
+                .split_args(line)
+                .iter()
+                .map(String::as_str)
+                .collect::<Vec<_>>(),
+        )
+        .await
     }
 
     /// Starts a background process and waits until it listens on `address`.
     async fn spawn(&mut self, line: &str, address: std::net::SocketAddr) -> anyhow::Result<String> {
         let args = self.split_args(line);
         let log = self.path(&format!("{}.log", self.running.len()));
-        let process = Process::labkeeper(line, &args.iter().map(String::as_str).collect::<Vec<_>>(), &log)?;
-        until(line, TIMEOUT, || async { tokio::net::TcpStream::connect(address).await.with_context(|| process.log()) }).await?;
+        let process = Process::labkeeper(
+            line,
+            &args.iter().map(String::as_str).collect::<Vec<_>>(),
+            &log,
+        )?;
+        until(line, TIMEOUT, || async {
+            tokio::net::TcpStream::connect(address)
+                .await
+                .with_context(|| process.log())
+        })
+        .await?;
         self.running.push(process);
         Ok(String::new())
     }
@@ -80,14 +112,28 @@ impl TutorialSession {
         match line.split(' ').next() {
             Some("sim") => self.spawn(line, self.ports[0].address()).await,
             Some("node") => self.spawn(line, self.ports[1].address()).await,
-            // The user has no node yet, and the test must not contact whatever listens on this host's default port.
-            Some("device") => Ok(self.run(&format!("{line} --direct")).await?.with_code(0)?.out),
-            Some("get") => self.wait_for_output(line, |table| table.lines().skip(1).all(|row| row.contains(" good "))).await,
+            // The user has no node yet, and the test must not contact whatever listens on this
+            // host's default port.
+            Some("device") => Ok(self
+                .run(&format!("{line} --direct"))
+                .await?
+                .with_code(0)?
+                .out),
+            Some("get") => {
+                self.wait_for_output(line, |table| {
+                    table.lines().skip(1).all(|row| row.contains(" good "))
+                })
+                .await
+            }
             _ => Ok(self.run(line).await?.with_code(0)?.out),
         }
     }
 
-    async fn wait_for_output(&self, line: &str, is_expected: impl Fn(&str) -> bool) -> anyhow::Result<String> {
+    async fn wait_for_output(
+        &self,
+        line: &str,
+        is_expected: impl Fn(&str) -> bool,
+    ) -> anyhow::Result<String> {
         until(line, TIMEOUT, || async {
             let printed = self.run(line).await?.with_code(0)?.out;
             ensure!(is_expected(&printed), "{printed}");
@@ -100,8 +146,10 @@ impl TutorialSession {
 #[tokio::test]
 async fn tutorial_leads_from_a_register_table_to_a_heating_furnace() -> anyhow::Result<()> {
     let session = TutorialSession::run_tutorial().await?;
-    // A setpoint reads back correctly even with the wrong word order. Only the furnace's temperature shows that the order is right.
-    let degrees = |json: &str| serde_json::from_str::<serde_json::Value>(json).ok()?["value"].as_f64();
+    // A setpoint reads back correctly even with the wrong word order. Only the furnace's
+    // temperature shows that the order is right.
+    let degrees =
+        |json: &str| serde_json::from_str::<serde_json::Value>(json).ok()?["value"].as_f64();
     session
         .wait_for_output("get hall/oven/front_temperature --json", |json| {
             degrees(json).is_some_and(|temperature| (21.0..150.0).contains(&temperature))
@@ -137,19 +185,47 @@ async fn profiles_create_devices_with_labelled_values() -> anyhow::Result<()> {
     session.spawn("sim --site more.toml", plc).await?;
     session.execute("site apply more.toml").await?;
     session.execute("get hall/**").await?;
-    for setpoint in ["psu/output on", "psu/voltage_setpoint 1.23456", "chiller/temperature_setpoint 12"] {
-        session.execute(&format!("set hall/{setpoint} --wait verified")).await?;
+    for setpoint in [
+        "psu/output on",
+        "psu/voltage_setpoint 1.23456",
+        "chiller/temperature_setpoint 12",
+    ] {
+        session
+            .execute(&format!("set hall/{setpoint} --wait verified"))
+            .await?;
     }
 
-    let output = session.execute("set hall/z2/mode Baking --wait verified").await?;
-    ensure!(output.starts_with("hall/z2/mode = baking: verified"), "{output}");
-    session.wait_for_output("get hall/z2/mode", |table| table.matches("baking").count() == 2).await?;
-    session.wait_for_output("alarms show hall/z2/mode/hot", |alarm| alarm.contains("baking")).await?;
+    let output = session
+        .execute("set hall/z2/mode Baking --wait verified")
+        .await?;
+    ensure!(
+        output.starts_with("hall/z2/mode = baking: verified"),
+        "{output}"
+    );
+    session
+        .wait_for_output("get hall/z2/mode", |table| {
+            table.matches("baking").count() == 2
+        })
+        .await?;
+    session
+        .wait_for_output("alarms show hall/z2/mode/hot", |alarm| {
+            alarm.contains("baking")
+        })
+        .await?;
     let modes = session.run("get hall/*/mode --json").await?.json()?;
-    assert_eq!([0, 1].map(|zone| format!("{} {}", modes[zone]["value"], modes[zone]["label"])), ["0 \"resting\"", "4 \"baking\""]);
-    let (_, lite) = Client::new(session.ports[1].address(), session.ports[2].address())?.get("/lite").await?;
+    assert_eq!(
+        [0, 1].map(|zone| format!("{} {}", modes[zone]["value"], modes[zone]["label"])),
+        ["0 \"resting\"", "4 \"baking\""]
+    );
+    let (_, lite) = Client::new(session.ports[1].address(), session.ports[2].address())?
+        .get("/lite")
+        .await?;
     ensure!(lite.contains("baking"), "{lite}");
-    let refused = session.run("set hall/z2/mode frying").await?.with_code(1)?.err;
+    let refused = session
+        .run("set hall/z2/mode frying")
+        .await?
+        .with_code(1)?
+        .err;
     ensure!(refused.contains("one of resting, baking"), "{refused}");
     Ok(())
 }

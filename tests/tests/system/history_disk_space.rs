@@ -1,12 +1,14 @@
-//! Tests history when disk space runs out. The node keeps running. It raises one alarm before it deletes samples, and another when it
-//! cannot record.
+//! Tests history when disk space runs out. The node keeps running. It raises one alarm before it
+//! deletes samples, and another when it cannot record.
 
 use anyhow::ensure;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use labkeeper_tests::chaos::outage::until_controlled;
 use labkeeper_tests::harness::alarms::alarm;
-use labkeeper_tests::harness::history::{now_ms, query, query_tags, random_samples, wait_for_agreement};
+use labkeeper_tests::harness::history::{
+    now_ms, query, query_tags, random_samples, wait_for_agreement,
+};
 use labkeeper_tests::harness::{disk, wait};
 use labkeeper_tests::{Cluster, Nemesis, Step, timing};
 use std::time::Instant;
@@ -33,21 +35,38 @@ async fn node_without_history_space_keeps_control_alarms_and_resumes() -> anyhow
     let mut cluster = Cluster::start(1).await?;
     cluster.nodes[0].stop().await?;
     let mut nemesis = Nemesis::default();
-    // The disk is large enough for a few minutes of Raft log, but has less than the 2 GiB free that recording needs.
+    // The disk is large enough for a few minutes of Raft log, but has less than the 2 GiB free that
+    // recording needs.
     nemesis.move_to_small_disk(&cluster, 0, 256)?;
-    nemesis.run(&mut cluster, &[Step::Restart, Step::Settle]).await?;
+    nemesis
+        .run(&mut cluster, &[Step::Restart, Step::Settle])
+        .await?;
     wait_for_alarm(&cluster, 0, "not-recorded").await?;
     until_controlled(&cluster.clients(), TAG, 5, Instant::now()).await?;
-    disk::run("mount", &["-o", "remount,size=3g", &cluster.nodes[0].data_dir().display().to_string()])?;
+    disk::run(
+        "mount",
+        &[
+            "-o",
+            "remount,size=3g",
+            &cluster.nodes[0].data_dir().display().to_string(),
+        ],
+    )?;
     let resized_ms = now_ms()?;
-    let history =
-        wait_for_agreement(&cluster, TAG, resized_ms - 500, |history| history.samples.last().is_some_and(|last| last.value == Some(5.0)))
-            .await?;
+    let history = wait_for_agreement(&cluster, TAG, resized_ms - 500, |history| {
+        history
+            .samples
+            .last()
+            .is_some_and(|last| last.value == Some(5.0))
+    })
+    .await?;
     ensure!(
         history.samples[0].time_ms - resized_ms < 10_000 || !timing::is_checked(),
         "recording resumed too late; space was available at {resized_ms}: {history:?}"
     );
-    wait_for_agreement(&cluster, TAG, resized_ms - 60_000, |history| history.gap_reasons().contains(&v1::HistoryGapReason::Disk)).await?;
+    wait_for_agreement(&cluster, TAG, resized_ms - 60_000, |history| {
+        history.gap_reasons().contains(&v1::HistoryGapReason::Disk)
+    })
+    .await?;
     cluster.finish()
 }
 
@@ -56,13 +75,21 @@ async fn ingest_accepts_messages_up_to_the_documented_sample_limit() -> anyhow::
     let cluster = Cluster::start(1).await?;
     let begin = (now_ms()? / DAY_MS - 2) * DAY_MS;
     let request_with = |parts| v1::IngestHistoryRequest {
-        tags: (0..parts).flat_map(|n| random_samples(TAG, begin, n).tags).collect(),
+        tags: (0..parts)
+            .flat_map(|n| random_samples(TAG, begin, n).tags)
+            .collect(),
         ..Default::default()
     };
     let mut service = HistoryServiceClient::new(cluster.nodes[0].client.channel());
-    let mut acks = service.ingest_history(futures::stream::iter([request_with(2), request_with(3)])).await?.into_inner();
+    let mut acks = service
+        .ingest_history(futures::stream::iter([request_with(2), request_with(3)]))
+        .await?
+        .into_inner();
     assert_eq!(acks.message().await?.map(|ack| ack.samples), Some(262_144));
-    let refused = acks.message().await.expect_err("the message has 1.5 times the limit");
+    let refused = acks
+        .message()
+        .await
+        .expect_err("the message has 1.5 times the limit");
     ensure!(refused.message().contains("send several"), "{refused}");
     cluster.finish()
 }
@@ -72,14 +99,23 @@ async fn alarm_warns_before_samples_are_deleted_for_space() -> anyhow::Result<()
     let mut cluster = Cluster::start(1).await?;
     cluster.nodes[0].stop().await?;
     let config = cluster.nodes[0].config().to_owned();
-    std::fs::write(&config, std::fs::read_to_string(&config)? + "\n[history]\ndisk = \"7MB\"\n")?;
+    std::fs::write(
+        &config,
+        std::fs::read_to_string(&config)? + "\n[history]\ndisk = \"7MB\"\n",
+    )?;
     cluster.nodes[0].start().await?;
     cluster.wait_settled().await?;
-    // Produces three files of 2.1 MB. Every two messages complete a chunk of imported samples, which is written to one file.
+    // Produces three files of 2.1 MB. Every two messages complete a chunk of imported samples,
+    // which is written to one file.
     let begin = (now_ms()? / DAY_MS - 2) * DAY_MS;
-    let messages: Vec<v1::IngestHistoryRequest> = (0..8).map(|message| random_samples(TAG, begin, message)).collect();
+    let messages: Vec<v1::IngestHistoryRequest> = (0..8)
+        .map(|message| random_samples(TAG, begin, message))
+        .collect();
     let mut service = HistoryServiceClient::new(cluster.nodes[0].client.channel());
-    let mut acks = service.ingest_history(futures::stream::iter(messages)).await?.into_inner();
+    let mut acks = service
+        .ingest_history(futures::stream::iter(messages))
+        .await?
+        .into_inner();
     while acks.message().await?.is_some() {}
     wait_for_alarm(&cluster, 0, "history-room").await?;
     cluster.finish()
@@ -90,35 +126,65 @@ async fn node_with_short_retention_forwards_queries_for_old_samples() -> anyhow:
     let mut cluster = Cluster::without_faults(2).await?;
     let config = cluster.nodes[1].config().to_owned();
     cluster.nodes[1].stop().await?;
-    std::fs::write(&config, std::fs::read_to_string(&config)? + "\n[history]\nkeep = \"1d\"\n")?;
+    std::fs::write(
+        &config,
+        std::fs::read_to_string(&config)? + "\n[history]\nkeep = \"1d\"\n",
+    )?;
     cluster.nodes[1].start().await?;
     cluster.wait_settled().await?;
     let begin = (now_ms()? / DAY_MS - 10) * DAY_MS;
     let mut service = HistoryServiceClient::new(cluster.nodes[0].client.channel());
-    // A node keeps its latest four million samples in memory, whatever their age. Five million on later days displace the first day.
+    // A node keeps its latest four million samples in memory, whatever their age. Five million on
+    // later days displace the first day.
     let later_days = (0..40).map(move |n| random_samples(TAG, begin + 2 * DAY_MS, n));
     let batches = std::iter::once(random_samples(TAG, begin, 0)).chain(later_days);
-    let mut acks = service.ingest_history(futures::stream::iter(batches)).await?.into_inner();
+    let mut acks = service
+        .ingest_history(futures::stream::iter(batches))
+        .await?
+        .into_inner();
     while acks.message().await?.is_some() {}
     let complete = query_tags(&cluster.nodes[0].client, TAG, begin..begin + DAY_MS).await?;
-    ensure!(complete[TAG].samples.len() == 131_072, "{}", complete[TAG].samples.len());
-    wait::until("the node with short retention to have only hourly rollups", 8 * wait::SOON, || async {
-        let selectors = vec![TAG.to_owned()];
-        let from_unix_ms = begin;
-        let to_unix_ms = begin + DAY_MS;
-        let request = v1::QueryHistoryRequest { selectors, from_unix_ms, to_unix_ms, passed_on: true, ..Default::default() };
-        let count = query(&cluster.nodes[1].client, request).await?[TAG].samples.len();
-        ensure!((1..=24).contains(&count), "{count} rows");
-        Ok(())
-    })
+    ensure!(
+        complete[TAG].samples.len() == 131_072,
+        "{}",
+        complete[TAG].samples.len()
+    );
+    wait::until(
+        "the node with short retention to have only hourly rollups",
+        8 * wait::SOON,
+        || async {
+            let selectors = vec![TAG.to_owned()];
+            let from_unix_ms = begin;
+            let to_unix_ms = begin + DAY_MS;
+            let request = v1::QueryHistoryRequest {
+                selectors,
+                from_unix_ms,
+                to_unix_ms,
+                passed_on: true,
+                ..Default::default()
+            };
+            let count = query(&cluster.nodes[1].client, request).await?[TAG]
+                .samples
+                .len();
+            ensure!((1..=24).contains(&count), "{count} rows");
+            Ok(())
+        },
+    )
     .await?;
     ensure!(
         query_tags(&cluster.nodes[1].client, TAG, begin..begin + DAY_MS).await? == complete,
         "the two nodes return different histories"
     );
-    let export_request =
-        v1::ExportHistoryRequest { selectors: vec![TAG.to_owned()], from_unix_ms: begin, to_unix_ms: begin + DAY_MS, ..Default::default() };
-    let mut parts = HistoryServiceClient::new(cluster.nodes[1].client.channel()).export_history(export_request).await?.into_inner();
+    let export_request = v1::ExportHistoryRequest {
+        selectors: vec![TAG.to_owned()],
+        from_unix_ms: begin,
+        to_unix_ms: begin + DAY_MS,
+        ..Default::default()
+    };
+    let mut parts = HistoryServiceClient::new(cluster.nodes[1].client.channel())
+        .export_history(export_request)
+        .await?
+        .into_inner();
     let mut bytes = 0;
     while let Some(part) = parts.message().await? {
         bytes += part.data.len();

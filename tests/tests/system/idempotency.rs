@@ -1,5 +1,6 @@
-//! Tests that alarm and control operations are idempotent. An operation is undone by another user, and then retried with the same request
-//! id through another node and under a new leader. The retry succeeds and has no effect.
+//! Tests that alarm and control operations are idempotent. An operation is undone by another user,
+//! and then retried with the same request id through another node and under a new leader. The retry
+//! succeeds and has no effect.
 
 use anyhow::ensure;
 use labkeeper_proto::v1::{self, control_service_client::ControlServiceClient};
@@ -24,7 +25,10 @@ async fn retry_until_decided<T>(
 ) -> anyhow::Result<Result<T, tonic::Status>> {
     wait::until(description, wait::SOON, || async {
         match send().await {
-            Err(status) if lab_code(&status).is_empty() || matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) => {
+            Err(status)
+                if lab_code(&status).is_empty()
+                    || matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) =>
+            {
                 Err(status.into())
             }
             result => Ok(result),
@@ -55,26 +59,55 @@ async fn late_retry_does_not_shelve_an_unshelved_alarm_again() -> anyhow::Result
         reason: "works".into(),
         id: new_id(),
     };
-    let shelve = async |node: &Client, request: &v1::ShelveAlarmRequest| service(node).shelve_alarm(request.clone()).await;
+    let shelve = async |node: &Client, request: &v1::ShelveAlarmRequest| {
+        service(node).shelve_alarm(request.clone()).await
+    };
     retry_until_decided("the shelve request", || shelve(&others[0], &request)).await??;
     wait_for_shelved(&others[1], true).await?;
 
     cluster.nodes[leader].kill9()?;
-    let unshelve = v1::AlarmDeedRequest { alarm: ALARM.into(), actor: "bob".into(), reason: "seen to".into(), id: new_id() };
-    retry_until_decided("the unshelve request", || async { service(&others[1]).unshelve_alarm(unshelve.clone()).await }).await??;
+    let unshelve = v1::AlarmDeedRequest {
+        alarm: ALARM.into(),
+        actor: "bob".into(),
+        reason: "seen to".into(),
+        id: new_id(),
+    };
+    retry_until_decided("the unshelve request", || async {
+        service(&others[1]).unshelve_alarm(unshelve.clone()).await
+    })
+    .await??;
     retry_until_decided("the late retry", || shelve(&others[1], &request)).await??;
     wait_for_shelved(&others[0], false).await?;
-    let shelved = journal(&others[0]).await?.into_iter().filter(|row| row.transition == "SHELVED").count();
+    let shelved = journal(&others[0])
+        .await?
+        .into_iter()
+        .filter(|row| row.transition == "SHELVED")
+        .count();
     assert_eq!(shelved, 1, "the alarm must be shelved only once");
 
-    let other = v1::ShelveAlarmRequest { reason: "holiday".into(), ..request.clone() };
-    let refused = retry_until_decided("another request with the same id", || shelve(&others[0], &other))
-        .await?
-        .expect_err("an id must not be reused");
-    assert_eq!((refused.code(), lab_code(&refused).as_str()), (Code::InvalidArgument, "LAB3009"), "{refused:?}");
-    let invalid_id = v1::ShelveAlarmRequest { id: "seven".into(), ..request };
-    let refused =
-        retry_until_decided("a request with an invalid id", || shelve(&others[0], &invalid_id)).await?.expect_err("the id is invalid");
+    let other = v1::ShelveAlarmRequest {
+        reason: "holiday".into(),
+        ..request.clone()
+    };
+    let refused = retry_until_decided("another request with the same id", || {
+        shelve(&others[0], &other)
+    })
+    .await?
+    .expect_err("an id must not be reused");
+    assert_eq!(
+        (refused.code(), lab_code(&refused).as_str()),
+        (Code::InvalidArgument, "LAB3009"),
+        "{refused:?}"
+    );
+    let invalid_id = v1::ShelveAlarmRequest {
+        id: "seven".into(),
+        ..request
+    };
+    let refused = retry_until_decided("a request with an invalid id", || {
+        shelve(&others[0], &invalid_id)
+    })
+    .await?
+    .expect_err("the id is invalid");
     assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
     cluster.nodes[leader].start().await?;
     wait_for_shelved(&cluster.nodes[leader].client, false).await?;
@@ -96,13 +129,29 @@ async fn late_retry_does_not_retake_broken_control() -> anyhow::Result<()> {
         id: new_id(),
     };
     let take = async |node: &Client| service(node).take_control(take_request.clone()).await;
-    let held = retry_until_decided("the take request", || take(&others[0])).await??.into_inner().held;
+    let held = retry_until_decided("the take request", || take(&others[0]))
+        .await??
+        .into_inner()
+        .held;
     assert_eq!(held.len(), 1, "{held:?}");
 
     cluster.nodes[leader].kill9()?;
-    let break_request = v1::ControlDeedRequest { scope: SCOPE.into(), actor: "bob".into(), reason: "she has left".into(), id: new_id() };
-    retry_until_decided("the break request", || async { service(&others[1]).break_control(break_request.clone()).await }).await??;
-    let held = retry_until_decided("the late retry", || take(&others[1])).await??.into_inner().held;
+    let break_request = v1::ControlDeedRequest {
+        scope: SCOPE.into(),
+        actor: "bob".into(),
+        reason: "she has left".into(),
+        id: new_id(),
+    };
+    retry_until_decided("the break request", || async {
+        service(&others[1])
+            .break_control(break_request.clone())
+            .await
+    })
+    .await??;
+    let held = retry_until_decided("the late retry", || take(&others[1]))
+        .await??
+        .into_inner()
+        .held;
     assert_eq!(held, vec![], "the retry must not give control back to ann");
     cluster.nodes[leader].start().await?;
     cluster.finish()

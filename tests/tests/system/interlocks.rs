@@ -1,4 +1,5 @@
-//! Tests interlocks on real nodes: forced safe values, rejected commands, and state that survives a takeover.
+//! Tests interlocks on real nodes: forced safe values, rejected commands, and state that survives a
+//! takeover.
 
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::interlock_service_client::InterlockServiceClient;
@@ -21,9 +22,13 @@ const PROTECTED_TAG: &str = "cryo/bank-cryo/gain";
 const INPUT: &str = "cryo/bank-cryo/s00";
 
 async fn start_cluster(stage: &str, with_lease: fn(Setup) -> Setup) -> anyhow::Result<Cluster> {
-    let cluster = with_lease(Setup::new(3, Lab::standard()?.with_failback("1s"))).start().await?;
+    let cluster = with_lease(Setup::new(3, Lab::standard()?.with_failback("1s")))
+        .start()
+        .await?;
     reconfigure(&cluster.nodes[0].client, |site| {
-        tag(site, "bank-cryo", "gain")?.safe = Some(v1::Value { kind: Some(Kind::Number(0.0)) });
+        tag(site, "bank-cryo", "gain")?.safe = Some(v1::Value {
+            kind: Some(Kind::Number(0.0)),
+        });
         let interlock = v1::Interlock {
             stage: stage.into(),
             require: format!("{INPUT} < 100"),
@@ -75,28 +80,39 @@ async fn latch_survives_takeover_and_takeover_does_not_trip() -> anyhow::Result<
     cluster.nodes[owner].kill9()?;
     let others = cluster.clients_except(owner);
     cluster.wait_settled().await?;
-    // The condition is satisfied again and the owner has changed, but the latch still needs a reset.
+    // The condition is satisfied again and the owner has changed, but the latch still needs a
+    // reset.
     expect_blocked(&others, 50.0).await?;
     wait_for_value(&others[0], 0.0).await?;
     cluster.finish()
 }
 
-/// Simulates a Modbus device with one register. It reads 5, except in exactly one response after `spike` was set.
+/// Simulates a Modbus device with one register. It reads 5, except in exactly one response after
+/// `spike` was set.
 async fn sensor(listener: TcpListener, spike: Arc<AtomicBool>) {
     while let Ok((mut stream, _)) = listener.accept().await {
         let spike = Arc::clone(&spike);
         tokio::spawn(async move {
             let mut request = [0; 12];
             while stream.read_exact(&mut request).await.is_ok() {
-                let value = if spike.swap(false, Ordering::Relaxed) { 200 } else { 5 };
-                let _ = stream.write_all(&[request[0], request[1], 0, 0, 0, 5, request[6], request[7], 2, 0, value]).await;
+                let value = if spike.swap(false, Ordering::Relaxed) {
+                    200
+                } else {
+                    5
+                };
+                let _ = stream
+                    .write_all(&[
+                        request[0], request[1], 0, 0, 0, 5, request[6], request[7], 2, 0, value,
+                    ])
+                    .await;
             }
         });
     }
 }
 
-/// The sensor is in `cryo`. It is polled faster than interlocks are evaluated or samples are relayed, and its deadband hides the spike. The
-/// spike must still trip the interlocks in both segments.
+/// The sensor is in `cryo`. It is polled faster than interlocks are evaluated or samples are
+/// relayed, and its deadband hides the spike. The spike must still trip the interlocks in both
+/// segments.
 #[tokio::test]
 async fn single_violating_reading_trips_local_and_remote_interlocks() -> anyhow::Result<()> {
     const SEGMENTS: [&str; 2] = ["cryo", "furnace"];
@@ -104,7 +120,9 @@ async fn single_violating_reading_trips_local_and_remote_interlocks() -> anyhow:
     let spike = Arc::new(AtomicBool::new(false));
     let interlock = |segment| {
         let guarded = format!("{segment}/bank-{segment}/gain");
-        format!("[interlocks.{segment}]\nstage = \"permit\"\nrequire = \"cryo/sensor/level < 100\"\ntags = [\"{guarded}\"]\n")
+        format!(
+            "[interlocks.{segment}]\nstage = \"permit\"\nrequire = \"cryo/sensor/level < 100\"\ntags = [\"{guarded}\"]\n"
+        )
     };
     let text = format!(
         r#"
@@ -125,26 +143,51 @@ tags.level = {{ register = "input:0", type = "u16", deadband = 1000 }}
     std::fs::write(&file, format!("{}{text}", lab.site_toml()))?;
     let cluster = Setup::new(3, lab).with_long_lease().start().await?;
     cluster.wait_segments_at_home().await?;
-    cli::run(&cluster.endpoints(), &["site", "apply", &file.path().to_string_lossy(), "--yes"]).await?.with_code(0)?;
+    cli::run(
+        &cluster.endpoints(),
+        &["site", "apply", &file.path().to_string_lossy(), "--yes"],
+    )
+    .await?
+    .with_code(0)?;
     let client = &cluster.nodes[0].client;
     let trips = async || -> anyhow::Result<[usize; 2]> {
         let raised = alarms::raised_paths(client).await?;
-        Ok(SEGMENTS.map(|segment| raised.iter().filter(|alarm| **alarm == format!("interlock/{segment}/tripped")).count()))
+        Ok(SEGMENTS.map(|segment| {
+            raised
+                .iter()
+                .filter(|alarm| **alarm == format!("interlock/{segment}/tripped"))
+                .count()
+        }))
     };
     for round in 1..=2 {
         wait::until("both interlocks to be healthy", wait::SOON, || async {
-            let listed = InterlockServiceClient::new(client.channel()).list_interlocks(v1::ListInterlocksRequest::default()).await?;
-            ensure!(listed.get_ref().interlocks.iter().filter(|interlock| !interlock.blocks).count() == SEGMENTS.len(), "{listed:?}");
+            let listed = InterlockServiceClient::new(client.channel())
+                .list_interlocks(v1::ListInterlocksRequest::default())
+                .await?;
+            ensure!(
+                listed
+                    .get_ref()
+                    .interlocks
+                    .iter()
+                    .filter(|interlock| !interlock.blocks)
+                    .count()
+                    == SEGMENTS.len(),
+                "{listed:?}"
+            );
             Ok(())
         })
         .await?;
         let expected = trips().await?.map(|count| count + 1);
         spike.store(true, Ordering::Relaxed);
-        wait::until(&format!("spike {round} to trip both"), wait::SOON, || async {
-            let trips = trips().await?;
-            ensure!(trips == expected, "{trips:?} instead of {expected:?}");
-            Ok(())
-        })
+        wait::until(
+            &format!("spike {round} to trip both"),
+            wait::SOON,
+            || async {
+                let trips = trips().await?;
+                ensure!(trips == expected, "{trips:?} instead of {expected:?}");
+                Ok(())
+            },
+        )
         .await?;
     }
     device.abort();
@@ -154,36 +197,59 @@ tags.level = {{ register = "input:0", type = "u16", deadband = 1000 }}
 /// Sets a tag through the first node that responds.
 async fn set(clients: &[Client], tag: &str, value: Kind) -> anyhow::Result<v1::Command> {
     let request = setpoint(tag, value);
-    let response = first_success(Duration::from_millis(200), |n| clients[n % clients.len()].set(request.clone())).await;
+    let response = first_success(Duration::from_millis(200), |n| {
+        clients[n % clients.len()].set(request.clone())
+    })
+    .await;
     response.with_context(|| format!("no node responded to a setpoint for {tag}"))
 }
 
-/// Retries until the guarded tag accepts a value, then waits for the reading. Setpoints are rejected while the interlock's state is
-/// unknown.
+/// Retries until the guarded tag accepts a value, then waits for the reading. Setpoints are
+/// rejected while the interlock's state is unknown.
 async fn set_guarded(clients: &[Client], expected: f64) -> anyhow::Result<()> {
-    wait::until(&format!("{PROTECTED_TAG} to accept {expected}"), 2 * wait::SOON, || async {
-        let command = set(clients, PROTECTED_TAG, Kind::Number(expected)).await?;
-        ensure!(command.state() != CommandState::Rejected, "{:?}", command.error);
-        Ok(())
-    })
+    wait::until(
+        &format!("{PROTECTED_TAG} to accept {expected}"),
+        2 * wait::SOON,
+        || async {
+            let command = set(clients, PROTECTED_TAG, Kind::Number(expected)).await?;
+            ensure!(
+                command.state() != CommandState::Rejected,
+                "{:?}",
+                command.error
+            );
+            Ok(())
+        },
+    )
     .await?;
     wait_for_value(&clients[0], expected).await
 }
 
-/// Checks that the interlock rejects a setpoint. The owner forces the safe value as soon as it detects the trip, but commands are rejected
-/// only after the trip is committed.
+/// Checks that the interlock rejects a setpoint. The owner forces the safe value as soon as it
+/// detects the trip, but commands are rejected only after the trip is committed.
 async fn expect_blocked(clients: &[Client], value: f64) -> anyhow::Result<()> {
     wait_for_committed_trip(&clients[0]).await?;
     let command = set(clients, PROTECTED_TAG, Kind::Number(value)).await?;
     let code = command.error.as_ref().map(|error| error.code.as_str());
-    ensure!((command.state(), code) == (CommandState::Rejected, Some("LAB7201")), "{command:?}");
+    ensure!(
+        (command.state(), code) == (CommandState::Rejected, Some("LAB7201")),
+        "{command:?}"
+    );
     Ok(())
 }
 
 async fn wait_for_committed_trip(client: &Client) -> anyhow::Result<()> {
     wait::until("the trip to be committed", wait::SOON, || async {
-        let listed = InterlockServiceClient::new(client.channel()).list_interlocks(v1::ListInterlocksRequest::default()).await?;
-        ensure!(listed.get_ref().interlocks.iter().any(|interlock| interlock.blocks), "{listed:?}");
+        let listed = InterlockServiceClient::new(client.channel())
+            .list_interlocks(v1::ListInterlocksRequest::default())
+            .await?;
+        ensure!(
+            listed
+                .get_ref()
+                .interlocks
+                .iter()
+                .any(|interlock| interlock.blocks),
+            "{listed:?}"
+        );
         Ok(())
     })
     .await
@@ -191,10 +257,14 @@ async fn wait_for_committed_trip(client: &Client) -> anyhow::Result<()> {
 
 /// Waits until a node reports the given value for the guarded tag.
 async fn wait_for_value(client: &Client, expected: f64) -> anyhow::Result<()> {
-    wait::until(&format!("{PROTECTED_TAG} to be {expected}"), wait::SOON, || async {
-        let actual = value(&client.reading(PROTECTED_TAG).await?);
-        ensure!(actual == Some(Kind::Number(expected)), "{actual:?}");
-        Ok(())
-    })
+    wait::until(
+        &format!("{PROTECTED_TAG} to be {expected}"),
+        wait::SOON,
+        || async {
+            let actual = value(&client.reading(PROTECTED_TAG).await?);
+            ensure!(actual == Some(Kind::Number(expected)), "{actual:?}");
+            Ok(())
+        },
+    )
     .await
 }

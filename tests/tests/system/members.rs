@@ -1,5 +1,5 @@
-//! Tests membership changes. A node with a wrong address is rejected without side effects, and all addresses may change at once. A removed
-//! node reports its removal and can rejoin as a new node.
+//! Tests membership changes. A node with a wrong address is rejected without side effects, and all
+//! addresses may change at once. A removed node reports its removal and can rejoin as a new node.
 
 use crate::host_maintenance::wait_for_voters;
 use anyhow::{Context as _, ensure};
@@ -14,7 +14,10 @@ use v1::value::Kind;
 
 /// Returns a node.toml section that lists the given nodes as seeds.
 fn seeds(nodes: &[Node]) -> String {
-    let all: Vec<String> = nodes.iter().map(|node| format!("{:?}", node.grpc.address().to_string())).collect();
+    let all: Vec<String> = nodes
+        .iter()
+        .map(|node| format!("{:?}", node.grpc.address().to_string()))
+        .collect();
     format!("\n[cluster]\nseeds = [{}]\n", all.join(", "))
 }
 
@@ -24,24 +27,43 @@ async fn node_that_advertises_a_wrong_address_cannot_join() -> anyhow::Result<()
     let first = cluster.nodes[0].grpc.address().to_string();
     let mut second = Node::prepare("lab-b", cluster.dir())?;
     let wrong_advertise = format!("\n[advertise]\ngrpc = {first:?}\n");
-    std::fs::write(second.config(), second.config_text(&second.data_dir(), &wrong_advertise))?;
+    std::fs::write(
+        second.config(),
+        second.config_text(&second.data_dir(), &wrong_advertise),
+    )?;
     second.start().await?;
     let second_address = second.grpc.address().to_string();
-    let refused = cli::run(&second_address, &["cluster", "join", "--to", &first]).await?.with_code(1)?;
+    let refused = cli::run(&second_address, &["cluster", "join", "--to", &first])
+        .await?
+        .with_code(1)?;
     let expected = format!(
         "LAB4017 not_at_its_address: {second_address}: lab-b advertises {first}, but is not reachable there: node lab-a responds instead; \
          correct [advertise] grpc"
     );
     assert!(refused.err.starts_with(&expected), "{}", refused.err);
-    cluster.set(0, setpoint("cryo/bank-cryo/gain", Kind::Number(1.0))).await?;
-    assert_eq!(cluster.nodes[0].client.status().await?.nodes.len(), 1, "the rejected node was added to the cluster");
+    cluster
+        .set(0, setpoint("cryo/bank-cryo/gain", Kind::Number(1.0)))
+        .await?;
+    assert_eq!(
+        cluster.nodes[0].client.status().await?.nodes.len(),
+        1,
+        "the rejected node was added to the cluster"
+    );
 
     second.stop().await?;
     std::fs::write(second.config(), second.config_text(&second.data_dir(), ""))?;
     second.start().await?;
     assert_eq!(join(&second.client, &first).await?, "learner");
-    let status = cli::run(&first, &["cluster", "status"]).await?.with_code(0)?;
-    assert!(status.out.contains("1 voter (lab-a): the site stops if it fails; three nodes would tolerate one failure"), "{}", status.out);
+    let status = cli::run(&first, &["cluster", "status"])
+        .await?
+        .with_code(0)?;
+    assert!(
+        status.out.contains(
+            "1 voter (lab-a): the site stops if it fails; three nodes would tolerate one failure"
+        ),
+        "{}",
+        status.out
+    );
     cluster.finish()
 }
 
@@ -63,9 +85,20 @@ async fn nodes_find_each_other_by_seeds_after_all_addresses_change() -> anyhow::
         node.start().await?;
     }
     cluster.wait_settled().await?;
-    let actual: Vec<String> = cluster.nodes.iter().map(|node| node.grpc.address().to_string()).collect();
+    let actual: Vec<String> = cluster
+        .nodes
+        .iter()
+        .map(|node| node.grpc.address().to_string())
+        .collect();
     wait::until("the new addresses to be recorded", wait::SOON, || async {
-        let reported: Vec<String> = cluster.nodes[0].client.status().await?.nodes.into_iter().map(|node| node.grpc).collect();
+        let reported: Vec<String> = cluster.nodes[0]
+            .client
+            .status()
+            .await?
+            .nodes
+            .into_iter()
+            .map(|node| node.grpc)
+            .collect();
         ensure!(reported == actual, "{reported:?}, not {actual:?}");
         Ok(())
     })
@@ -86,32 +119,62 @@ async fn removed_node_reports_its_removal_and_rejoins_with_a_new_id() -> anyhow:
     cluster.apply().await?;
     cluster.wait_settled().await?;
     let before = cluster.nodes[2].client.status().await?.nodes;
-    // The node is down while it is removed, so it can learn of the removal only from the responses to its own requests.
+    // The node is down while it is removed, so it can learn of the removal only from the responses
+    // to its own requests.
     cluster.nodes[2].kill9()?;
     let removed = cluster.nodes[2].name.clone();
-    cli::run(&cluster.endpoints(), &["cluster", "leave", &removed]).await?.with_code(0)?;
+    cli::run(&cluster.endpoints(), &["cluster", "leave", &removed])
+        .await?
+        .with_code(0)?;
     cluster.nodes[2].start().await?;
     let client = cluster.nodes[2].client.clone();
     wait::until("the node to report its removal", wait::SOON, || async {
         let (status, text) = client.get("/readyz").await?;
-        ensure!(status == 503 && text.contains("the site has removed this node") && text.contains("labkeeper rejoin"), "{status} {text}");
+        ensure!(
+            status == 503
+                && text.contains("the site has removed this node")
+                && text.contains("labkeeper rejoin"),
+            "{status} {text}"
+        );
         Ok(())
     })
     .await?;
 
     let config = cluster.nodes[2].config().display().to_string();
-    let running = cli::run("", &["rejoin", "--config", &config]).await?.with_code(1)?;
-    assert!(running.err.contains("LAB1004"), "rejoin must fail while the node runs: {}", running.err);
+    let running = cli::run("", &["rejoin", "--config", &config])
+        .await?
+        .with_code(1)?;
+    assert!(
+        running.err.contains("LAB1004"),
+        "rejoin must fail while the node runs: {}",
+        running.err
+    );
     cluster.nodes[2].kill9()?;
-    let output = cli::run("", &["rejoin", "--config", &config, "--json"]).await?.with_code(0)?.json()?;
+    let output = cli::run("", &["rejoin", "--config", &config, "--json"])
+        .await?
+        .with_code(0)?
+        .json()?;
     let old_data = std::path::PathBuf::from(output["kept"].as_str().context("a directory")?);
-    ensure!(old_data.join("identity").exists(), "the old data is not in {}", old_data.display());
+    ensure!(
+        old_data.join("identity").exists(),
+        "the old data is not in {}",
+        old_data.display()
+    );
     cluster.nodes[2].start().await?;
     cluster.wait_settled().await?;
     wait_for_voters(&cluster.nodes[0].client, &["lab-a", "lab-b", "lab-c"]).await?;
     let after = cluster.nodes[0].client.status().await?;
-    let node_id = |nodes: &[v1::NodeStatus]| nodes.iter().find(|node| node.name == removed).map(|node| node.id);
-    assert_ne!(node_id(&before), node_id(&after.nodes), "a node id was reused");
+    let node_id = |nodes: &[v1::NodeStatus]| {
+        nodes
+            .iter()
+            .find(|node| node.name == removed)
+            .map(|node| node.id)
+    };
+    assert_ne!(
+        node_id(&before),
+        node_id(&after.nodes),
+        "a node id was reused"
+    );
     cluster.finish()
 }
 
@@ -121,7 +184,14 @@ fn clone_node(cluster: &Cluster, at: usize, host: &str) -> anyhow::Result<Node> 
     let dir = cluster.dir().join(host);
     std::fs::create_dir(&dir)?;
     let copy = Node::prepare(&node.name, &dir)?;
-    disk::run("cp", &["-a", &node.data_dir().display().to_string(), &copy.data_dir().display().to_string()])?;
+    disk::run(
+        "cp",
+        &[
+            "-a",
+            &node.data_dir().display().to_string(),
+            &copy.data_dir().display().to_string(),
+        ],
+    )?;
     Ok(copy)
 }
 
@@ -129,13 +199,20 @@ fn clone_node(cluster: &Cluster, at: usize, host: &str) -> anyhow::Result<Node> 
 async fn one_of_two_cloned_nodes_exits_and_names_the_other() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(3).await?;
     cluster.nodes[2].stop().await?;
-    let (mut late_clone, mut copy) = (clone_node(&cluster, 2, "one")?, clone_node(&cluster, 2, "two")?);
+    let (mut late_clone, mut copy) = (
+        clone_node(&cluster, 2, "one")?,
+        clone_node(&cluster, 2, "two")?,
+    );
     // Start both at once. The one that falls behind exits.
     cluster.nodes[2].launch()?;
     copy.launch()?;
     wait::until("one of the two to exit", wait::SOON, || async {
         let logs = [cluster.nodes[2].log(), copy.log()];
-        ensure!(logs.iter().any(|log| log.contains("LAB1012 ") || log.contains("LAB1013 ")), "{logs:?}");
+        ensure!(
+            logs.iter()
+                .any(|log| log.contains("LAB1012 ") || log.contains("LAB1013 ")),
+            "{logs:?}"
+        );
         Ok(())
     })
     .await?;
@@ -147,9 +224,22 @@ async fn one_of_two_cloned_nodes_exits_and_names_the_other() -> anyhow::Result<(
 
     // Start another clone while the surviving one is in service.
     late_clone.launch()?;
-    assert!(!late_clone.process()?.wait_for_exit(wait::SOON).await?.success());
-    let in_use = format!("a newer one is in use at {}", cluster.nodes[2].grpc.address());
-    ensure!(late_clone.log().contains("LAB1012 ") && late_clone.log().contains(&in_use), "{}", late_clone.log());
+    assert!(
+        !late_clone
+            .process()?
+            .wait_for_exit(wait::SOON)
+            .await?
+            .success()
+    );
+    let in_use = format!(
+        "a newer one is in use at {}",
+        cluster.nodes[2].grpc.address()
+    );
+    ensure!(
+        late_clone.log().contains("LAB1012 ") && late_clone.log().contains(&in_use),
+        "{}",
+        late_clone.log()
+    );
     cluster.wait_settled().await?;
     cluster.finish()
 }
@@ -170,12 +260,19 @@ async fn node_removal_completes_if_the_leader_dies_during_the_request() -> anyho
     let args = ["cluster", "leave", &name];
     let (leave_result, killed) = tokio::join!(cli::run(&endpoint, &args), kill_leader);
     killed?;
-    assert_eq!(leave_result?.with_code(0)?.out, format!("{name} was removed; its node id will never be reused\n"));
-    wait::until("the entry node to apply the removal", wait::SOON, || async {
-        let nodes = cluster.nodes[entry_node].client.status().await?.nodes;
-        ensure!(nodes.iter().all(|node| node.name != name), "{nodes:?}");
-        Ok(())
-    })
+    assert_eq!(
+        leave_result?.with_code(0)?.out,
+        format!("{name} was removed; its node id will never be reused\n")
+    );
+    wait::until(
+        "the entry node to apply the removal",
+        wait::SOON,
+        || async {
+            let nodes = cluster.nodes[entry_node].client.status().await?.nodes;
+            ensure!(nodes.iter().all(|node| node.name != name), "{nodes:?}");
+            Ok(())
+        },
+    )
     .await?;
     cluster.finish()
 }
@@ -183,27 +280,72 @@ async fn node_removal_completes_if_the_leader_dies_during_the_request() -> anyho
 #[tokio::test]
 async fn cluster_voters_moves_the_votes_to_the_chosen_node_and_back() -> anyhow::Result<()> {
     let cluster = Cluster::without_faults(3).await?;
-    let (endpoint, client) = (cluster.nodes[1].grpc.address().to_string(), &cluster.nodes[1].client);
-    cli::run(&endpoint, &["cluster", "voters", "set", "lab-a", "lab-b", "lab-x"]).await?.expect_error("no node lab-x")?;
-    cli::run(&endpoint, &["cluster", "voters", "set", "lab-b"]).await?.expect_error("--force")?;
-    cli::run(&endpoint, &["cluster", "voters", "set", "lab-b", "--force"]).await?.with_code(0)?;
+    let (endpoint, client) = (
+        cluster.nodes[1].grpc.address().to_string(),
+        &cluster.nodes[1].client,
+    );
+    cli::run(
+        &endpoint,
+        &["cluster", "voters", "set", "lab-a", "lab-b", "lab-x"],
+    )
+    .await?
+    .expect_error("no node lab-x")?;
+    cli::run(&endpoint, &["cluster", "voters", "set", "lab-b"])
+        .await?
+        .expect_error("--force")?;
+    cli::run(&endpoint, &["cluster", "voters", "set", "lab-b", "--force"])
+        .await?
+        .with_code(0)?;
     // The leader first observes the chosen node for ten seconds.
-    wait::until("lab-b to lead as the only voter", 2 * wait::SOON, || async {
-        let status = client.status().await?;
-        ensure!(status.voters == ["lab-b"] && status.leader == "lab-b", "{} leads {:?}", status.leader, status.voters);
-        Ok(())
-    })
+    wait::until(
+        "lab-b to lead as the only voter",
+        2 * wait::SOON,
+        || async {
+            let status = client.status().await?;
+            ensure!(
+                status.voters == ["lab-b"] && status.leader == "lab-b",
+                "{} leads {:?}",
+                status.leader,
+                status.voters
+            );
+            Ok(())
+        },
+    )
     .await?;
-    let shown = cli::run(&endpoint, &["cluster", "voters", "--json"]).await?.with_code(0)?.json()?;
-    assert_eq!([&shown["voters"], &shown["allowed_voters"]], [&serde_json::json!(["lab-b"]); 2]);
+    let shown = cli::run(&endpoint, &["cluster", "voters", "--json"])
+        .await?
+        .with_code(0)?
+        .json()?;
+    assert_eq!(
+        [&shown["voters"], &shown["allowed_voters"]],
+        [&serde_json::json!(["lab-b"]); 2]
+    );
     let status = cli::run(&endpoint, &["cluster", "status"]).await?;
-    assert!(status.out.contains("allow three nodes with `labkeeper cluster voters set`"), "{}", status.out);
-    cli::run(&endpoint, &["cluster", "transfer", "lab-a"]).await?.expect_error("lab-a may not vote")?;
-    cli::run(&endpoint, &["cluster", "leave", "lab-b"]).await?.expect_error("no other node may vote")?;
-    let request = v1::SetSetpointRequest { wait: v1::WaitLevel::Verified.into(), ..setpoint("cryo/bank-cryo/gain", Kind::Number(1.0)) };
-    assert_eq!(cluster.set(0, request).await?.state(), v1::CommandState::Verified);
+    assert!(
+        status
+            .out
+            .contains("allow three nodes with `labkeeper cluster voters set`"),
+        "{}",
+        status.out
+    );
+    cli::run(&endpoint, &["cluster", "transfer", "lab-a"])
+        .await?
+        .expect_error("lab-a may not vote")?;
+    cli::run(&endpoint, &["cluster", "leave", "lab-b"])
+        .await?
+        .expect_error("no other node may vote")?;
+    let request = v1::SetSetpointRequest {
+        wait: v1::WaitLevel::Verified.into(),
+        ..setpoint("cryo/bank-cryo/gain", Kind::Number(1.0))
+    };
+    assert_eq!(
+        cluster.set(0, request).await?.state(),
+        v1::CommandState::Verified
+    );
 
-    cli::run(&endpoint, &["cluster", "voters", "reset"]).await?.with_code(0)?;
+    cli::run(&endpoint, &["cluster", "voters", "reset"])
+        .await?
+        .with_code(0)?;
     wait_for_voters(client, &["lab-a", "lab-b", "lab-c"]).await?;
     cluster.finish()
 }
@@ -212,9 +354,18 @@ async fn cluster_voters_moves_the_votes_to_the_chosen_node_and_back() -> anyhow:
 async fn removing_one_of_three_chosen_voters_needs_force() -> anyhow::Result<()> {
     let mut cluster = Cluster::without_faults(4).await?;
     let endpoint = cluster.nodes[0].grpc.address().to_string();
-    cli::run(&endpoint, &["cluster", "voters", "set", "lab-a", "lab-b", "lab-c"]).await?.with_code(0)?;
-    cli::run(&endpoint, &["cluster", "leave", "lab-c"]).await?.expect_error("the site would have one voter")?;
+    cli::run(
+        &endpoint,
+        &["cluster", "voters", "set", "lab-a", "lab-b", "lab-c"],
+    )
+    .await?
+    .with_code(0)?;
+    cli::run(&endpoint, &["cluster", "leave", "lab-c"])
+        .await?
+        .expect_error("the site would have one voter")?;
     cluster.nodes[2].stop().await?;
-    cli::run(&endpoint, &["cluster", "leave", "lab-c", "--force"]).await?.with_code(0)?;
+    cli::run(&endpoint, &["cluster", "leave", "lab-c", "--force"])
+        .await?
+        .with_code(0)?;
     cluster.finish()
 }

@@ -1,5 +1,5 @@
-//! Tests the NATS JetStream sink. The stream receives every history message exactly once, despite leader crashes, outages and
-//! misconfiguration.
+//! Tests the NATS JetStream sink. The stream receives every history message exactly once, despite
+//! leader crashes, outages and misconfiguration.
 
 use anyhow::{Context as _, ensure};
 use async_nats::jetstream::stream::{Config, DiscardPolicy, RetentionPolicy, Source};
@@ -20,38 +20,75 @@ const SUBJECT: &str = ".cryo.bank-cryo.s01";
 
 /// Returns the configuration of a sink for `server`.
 fn sink(server: &Nats) -> String {
-    format!("[sinks.live]\nnats = \"{}\"\nstream = \"HISTORY\"\nsubject = \"lab.history\"\ntags = [\"cryo/**\"]\n", server.url())
+    format!(
+        "[sinks.live]\nnats = \"{}\"\nstream = \"HISTORY\"\nsubject = \"lab.history\"\ntags = [\"cryo/**\"]\n",
+        server.url()
+    )
 }
 
 /// Prepares a cluster with the given sinks, and writes the NATS password to `password`.
 fn setup(nodes: usize, sinks: &str, password: &NamedTempFile) -> anyhow::Result<Setup> {
     std::fs::write(password.path(), PASSWORD)?;
     std::fs::set_permissions(password.path(), Permissions::from_mode(0o600))?;
-    Ok(Setup::new(nodes, Lab::for_nodes(nodes)?.text(sinks)).with_node_key(&format!("nats_password_file = {:?}", password.path())))
+    Ok(Setup::new(nodes, Lab::for_nodes(nodes)?.text(sinks))
+        .with_node_key(&format!("nats_password_file = {:?}", password.path())))
 }
 
 /// Waits until the stream matches the history on all nodes, which must end with the value `last`.
-async fn wait_for_stream_to_match(server: &Nats, stream: &str, cluster: &Cluster, from: i64, last: f64) -> anyhow::Result<()> {
-    wait::until("the stream to match the nodes' history", 3 * wait::SOON, || async {
-        let recorded =
-            wait_for_agreement(cluster, TAG, from, |history| history.samples.last().is_some_and(|sample| sample.value == Some(last)))
-                .await?;
-        let expected: Vec<(i64, f64)> =
-            recorded.samples.iter().filter(|sample| sample.is_good).filter_map(|sample| Some((sample.time_ms, sample.value?))).collect();
-        let found = samples_in_stream(server, stream).await?;
-        ensure!(found == expected, "{found:?}, not {expected:?}");
-        Ok(())
-    })
+async fn wait_for_stream_to_match(
+    server: &Nats,
+    stream: &str,
+    cluster: &Cluster,
+    from: i64,
+    last: f64,
+) -> anyhow::Result<()> {
+    wait::until(
+        "the stream to match the nodes' history",
+        3 * wait::SOON,
+        || async {
+            let recorded = wait_for_agreement(cluster, TAG, from, |history| {
+                history
+                    .samples
+                    .last()
+                    .is_some_and(|sample| sample.value == Some(last))
+            })
+            .await?;
+            let expected: Vec<(i64, f64)> = recorded
+                .samples
+                .iter()
+                .filter(|sample| sample.is_good)
+                .filter_map(|sample| Some((sample.time_ms, sample.value?)))
+                .collect();
+            let found = samples_in_stream(server, stream).await?;
+            ensure!(found == expected, "{found:?}, not {expected:?}");
+            Ok(())
+        },
+    )
     .await
 }
 
 /// Returns the tag's good samples from a stream, in stream order.
 async fn samples_in_stream(server: &Nats, stream: &str) -> anyhow::Result<Vec<(i64, f64)>> {
     let mut samples = vec![];
-    for (_, message) in server.messages(stream, ">").await?.into_iter().filter(|(subject, _)| subject.ends_with(SUBJECT)) {
-        for sample in message.as_array().context("a list")?.iter().filter(|sample| sample["quality"] == "good") {
+    for (_, message) in server
+        .messages(stream, ">")
+        .await?
+        .into_iter()
+        .filter(|(subject, _)| subject.ends_with(SUBJECT))
+    {
+        for sample in message
+            .as_array()
+            .context("a list")?
+            .iter()
+            .filter(|sample| sample["quality"] == "good")
+        {
             let time: jiff::Timestamp = sample["time"].as_str().context("a time")?.parse()?;
-            samples.push((time.as_millisecond(), sample["value"].as_f64().with_context(|| sample.to_string())?));
+            samples.push((
+                time.as_millisecond(),
+                sample["value"]
+                    .as_f64()
+                    .with_context(|| sample.to_string())?,
+            ));
         }
     }
     Ok(samples)
@@ -59,11 +96,23 @@ async fn samples_in_stream(server: &Nats, stream: &str) -> anyhow::Result<Vec<(i
 
 /// Waits until the status line of a sink contains `text`.
 async fn wait_for_sink_status(cluster: &Cluster, sink: &str, text: &str) -> anyhow::Result<()> {
-    wait::until(&format!("the sink {sink} to report {text:?}"), 2 * wait::SOON, || async {
-        let status = cli::run(&cluster.endpoints(), &["history", "status"]).await?.with_code(0)?.out;
-        ensure!(status.lines().any(|line| line.starts_with(&format!("sink {sink}: ")) && line.contains(text)), "{status}");
-        Ok(())
-    })
+    wait::until(
+        &format!("the sink {sink} to report {text:?}"),
+        2 * wait::SOON,
+        || async {
+            let status = cli::run(&cluster.endpoints(), &["history", "status"])
+                .await?
+                .with_code(0)?
+                .out;
+            ensure!(
+                status
+                    .lines()
+                    .any(|line| line.starts_with(&format!("sink {sink}: ")) && line.contains(text)),
+                "{status}"
+            );
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -87,7 +136,15 @@ async fn stream_matches_history_despite_failover_and_server_data_loss() -> anyho
     server.kill9()?;
     let old_copy = tempfile::tempdir()?;
     let copy = |from: &std::path::Path, to: &std::path::Path| -> anyhow::Result<()> {
-        ensure!(Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status()?.success(), "cp failed");
+        ensure!(
+            Command::new("cp")
+                .arg("-a")
+                .arg(from.join("."))
+                .arg(to)
+                .status()?
+                .success(),
+            "cp failed"
+        );
         Ok(())
     };
     copy(&server.stream_dir("HISTORY"), old_copy.path())?;
@@ -111,7 +168,9 @@ async fn stream_matches_history_despite_failover_and_server_data_loss() -> anyho
     wait_for_stream_to_match(&server, "HISTORY", &cluster, from, 12.0).await?;
     let all_messages = server.messages("HISTORY", "lab.history.>").await?;
     ensure!(
-        all_messages.iter().all(|(subject, _)| subject.starts_with("lab.history.cryo.")),
+        all_messages
+            .iter()
+            .all(|(subject, _)| subject.starts_with("lab.history.cryo.")),
         "the stream has tags that were not selected: {all_messages:?}"
     );
     cluster.finish()
@@ -121,13 +180,30 @@ async fn stream_matches_history_despite_failover_and_server_data_loss() -> anyho
 async fn stream_that_retains_only_the_latest_message_gets_no_duplicates() -> anyhow::Result<()> {
     let server = Nats::start_encrypted().await?;
     let client = server.client().await?;
-    let latest = Config { name: "HISTORY".into(), subjects: vec!["lab.>".into()], max_messages_per_subject: 1, ..Config::default() };
+    let latest = Config {
+        name: "HISTORY".into(),
+        subjects: vec!["lab.>".into()],
+        max_messages_per_subject: 1,
+        ..Config::default()
+    };
     client.create_stream(latest).await?;
-    let mirror = Some(Source { name: "HISTORY".into(), ..Source::default() });
-    client.create_stream(Config { name: "EVERYTHING".into(), mirror, ..Config::default() }).await?;
+    let mirror = Some(Source {
+        name: "HISTORY".into(),
+        ..Source::default()
+    });
+    client
+        .create_stream(Config {
+            name: "EVERYTHING".into(),
+            mirror,
+            ..Config::default()
+        })
+        .await?;
     let password = NamedTempFile::new()?;
     let trusted = server.certificate().display().to_string();
-    let mut cluster = setup(1, &sink(&server), &password)?.with_environment("SSL_CERT_FILE", &trusted).start().await?;
+    let mut cluster = setup(1, &sink(&server), &password)?
+        .with_environment("SSL_CERT_FILE", &trusted)
+        .start()
+        .await?;
     let from = now_ms()? - 60_000;
     for round in 0..3 {
         set_and_verify_each(&cluster.clients(), TAG, 1 + 3 * round..4 + 3 * round).await?;
@@ -139,7 +215,11 @@ async fn stream_that_retains_only_the_latest_message_gets_no_duplicates() -> any
     wait_for_stream_to_match(&server, "EVERYTHING", &cluster, from, 10.0).await?;
     let retained = server.messages("HISTORY", ">").await?;
     ensure!(
-        retained.iter().filter(|(subject, _)| subject.ends_with(SUBJECT)).count() == 1,
+        retained
+            .iter()
+            .filter(|(subject, _)| subject.ends_with(SUBJECT))
+            .count()
+            == 1,
         "expected only the latest message: {retained:?}"
     );
     cluster.finish()
@@ -151,31 +231,75 @@ async fn nats_sink_reports_misconfiguration_and_resumes_once_fixed() -> anyhow::
     let without_jetstream = Nats::start("").await?;
     let unused_port = Port::reserve()?;
     let client = server.client().await?;
-    let stream = |name: &str| Config { name: name.into(), subjects: vec![format!("{name}.>")], ..Config::default() };
-    client.create_stream(Config { max_message_size: 300, ..stream("small") }).await?;
-    client.create_stream(Config { retention: RetentionPolicy::WorkQueue, ..stream("queue") }).await?;
-    client.create_stream(Config { subjects: vec!["some.>".into()], ..stream("other") }).await?;
-    let full = Config { max_messages: 1, discard: DiscardPolicy::New, ..stream("full") };
+    let stream = |name: &str| Config {
+        name: name.into(),
+        subjects: vec![format!("{name}.>")],
+        ..Config::default()
+    };
+    client
+        .create_stream(Config {
+            max_message_size: 300,
+            ..stream("small")
+        })
+        .await?;
+    client
+        .create_stream(Config {
+            retention: RetentionPolicy::WorkQueue,
+            ..stream("queue")
+        })
+        .await?;
+    client
+        .create_stream(Config {
+            subjects: vec!["some.>".into()],
+            ..stream("other")
+        })
+        .await?;
+    let full = Config {
+        max_messages: 1,
+        discard: DiscardPolicy::New,
+        ..stream("full")
+    };
     client.create_stream(full.clone()).await?;
     let (url, refused) = (server.url(), server.url().replace("lab@", "nobody@"));
     let cases = [
-        ("gone", format!("nats://{}", unused_port.address()), "Connection refused"),
+        (
+            "gone",
+            format!("nats://{}", unused_port.address()),
+            "Connection refused",
+        ),
         ("refused", refused, "the server rejected the login"),
-        ("plain", without_jetstream.url(), "JetStream is not available"),
-        ("small", url.clone(), "raise max_payload of the server, and max_msg_size of the stream"),
+        (
+            "plain",
+            without_jetstream.url(),
+            "JetStream is not available",
+        ),
+        (
+            "small",
+            url.clone(),
+            "raise max_payload of the server, and max_msg_size of the stream",
+        ),
         ("queue", url.clone(), "its retention must be \"limits\""),
         ("other", url.clone(), "does not accept other.>, only some.>"),
         ("full", url, "maximum messages exceeded"),
     ];
-    let sinks = cases.iter().map(|(name, url, _)| format!("[sinks.{name}]\nnats = \"{url}\"\ntags = [\"{TAG}\"]\n"));
+    let sinks = cases
+        .iter()
+        .map(|(name, url, _)| format!("[sinks.{name}]\nnats = \"{url}\"\ntags = [\"{TAG}\"]\n"));
     let password = NamedTempFile::new()?;
-    let cluster = setup(1, &sinks.collect::<String>(), &password)?.start().await?;
+    let cluster = setup(1, &sinks.collect::<String>(), &password)?
+        .start()
+        .await?;
     let from = now_ms()? - 60_000;
     set_and_verify_each(&cluster.clients(), TAG, 1..4).await?;
     for (name, _, text) in cases {
         wait_for_sink_status(&cluster, name, text).await?;
     }
-    client.update_stream(Config { max_messages: -1, ..full }).await?;
+    client
+        .update_stream(Config {
+            max_messages: -1,
+            ..full
+        })
+        .await?;
     wait_for_stream_to_match(&server, "full", &cluster, from, 3.0).await?;
     cluster.finish()
 }

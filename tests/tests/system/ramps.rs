@@ -1,5 +1,5 @@
-//! Tests ramped setpoints. A ramp never exceeds its configured rate, including across takeovers. The tests check the devices' own write
-//! logs.
+//! Tests ramped setpoints. A ramp never exceeds its configured rate, including across takeovers.
+//! The tests check the devices' own write logs.
 
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::value::Kind;
@@ -41,7 +41,9 @@ async fn takeover_during_a_ramp_continues_from_the_reading() -> anyhow::Result<(
     let mut cluster = start_cluster(v1::Takeover::Adopt).await?;
     let owner = cluster.owner("cryo").await?;
     let others = cluster.clients_except(owner);
-    let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0))).await?.id;
+    let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0)))
+        .await?
+        .id;
     let before = wait_for_step_above(&cluster, 10.0).await?;
     cluster.nodes[owner].kill9()?;
     wait_for_state(&others, &id, CommandState::Verified).await?;
@@ -49,9 +51,18 @@ async fn takeover_during_a_ramp_continues_from_the_reading() -> anyhow::Result<(
     let steps = steps(&cluster).await?;
     check_ramp_rate(0.0, &steps)?;
     let values: Vec<f64> = steps.iter().map(|(_, value)| *value).collect();
-    assert!(values.is_sorted() && values.last() == Some(&30.0), "{values:?}");
-    let after = values.iter().find(|value| **value > before).context("a step of the successor")?;
-    println!("{} steps; the old owner was killed at about {before}, and the next step was {after}", steps.len());
+    assert!(
+        values.is_sorted() && values.last() == Some(&30.0),
+        "{values:?}"
+    );
+    let after = values
+        .iter()
+        .find(|value| **value > before)
+        .context("a step of the successor")?;
+    println!(
+        "{} steps; the old owner was killed at about {before}, and the next step was {after}",
+        steps.len()
+    );
     cluster.finish()
 }
 
@@ -60,7 +71,10 @@ async fn ramp_whose_device_changed_in_an_outage_waits_for_an_operator() -> anyho
     let mut cluster = Cluster::start(1).await?;
     let endpoints = cluster.endpoints();
     // The ramp would take 50 minutes.
-    let request = v1::SetSetpointRequest { ramp_per_s: Some(0.01), ..setpoint(TAG, Kind::Number(30.0)) };
+    let request = v1::SetSetpointRequest {
+        ramp_per_s: Some(0.01),
+        ..setpoint(TAG, Kind::Number(30.0))
+    };
     let id = cluster.set(0, request).await?.id;
     wait_for_ramp(&cluster.nodes[0].client, |ramp| ramp.start.is_some()).await?;
     wait_for_state(&cluster.clients(), &id, CommandState::Dispatched).await?;
@@ -70,16 +84,38 @@ async fn ramp_whose_device_changed_in_an_outage_waits_for_an_operator() -> anyho
     let before = steps(&cluster).await?;
     cluster.nodes[0].start().await?;
 
-    crate::backups::wait_for_transition(&cluster.nodes[0].client, "system/outage/site", "RAISED").await?;
-    let listed = cli::run(&endpoints, &["outage", "--json"]).await?.with_code(0)?.json()?;
+    crate::backups::wait_for_transition(&cluster.nodes[0].client, "system/outage/site", "RAISED")
+        .await?;
+    let listed = cli::run(&endpoints, &["outage", "--json"])
+        .await?
+        .with_code(0)?
+        .json()?;
     let (item, name) = (&listed["work"][0], format!("ramp/{TAG}"));
-    assert_eq!((&item["name"], &item["state"], &item["differences"][0]["tag"]), (&json!(name), &json!("paused"), &json!(TAG)));
+    assert_eq!(
+        (
+            &item["name"],
+            &item["state"],
+            &item["differences"][0]["tag"]
+        ),
+        (&json!(name), &json!("paused"), &json!(TAG))
+    );
     assert_eq!(steps(&cluster).await?, before);
 
-    cli::run(&endpoints, &["outage", "resume", &name]).await?.with_code(0)?;
-    let first =
-        wait::until("the next step", wait::SOON, || async { Ok(steps(&cluster).await?.get(before.len()).context("a step")?.1) }).await?;
-    assert!((39.0..40.0).contains(&first), "the ramp must continue from the reading: {first}");
+    cli::run(&endpoints, &["outage", "resume", &name])
+        .await?
+        .with_code(0)?;
+    let first = wait::until("the next step", wait::SOON, || async {
+        Ok(steps(&cluster)
+            .await?
+            .get(before.len())
+            .context("a step")?
+            .1)
+    })
+    .await?;
+    assert!(
+        (39.0..40.0).contains(&first),
+        "the ramp must continue from the reading: {first}"
+    );
     cluster.finish()
 }
 
@@ -87,10 +123,15 @@ async fn ramp_whose_device_changed_in_an_outage_waits_for_an_operator() -> anyho
 async fn start_with_changed_device() -> anyhow::Result<Cluster> {
     let cluster = Cluster::start(1).await?;
     let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
-    let request = v1::SetSetpointRequest { ramp_per_s: Some(0.01), ..setpoint(TAG, Kind::Number(30.0)) };
+    let request = v1::SetSetpointRequest {
+        ramp_per_s: Some(0.01),
+        ..setpoint(TAG, Kind::Number(30.0))
+    };
     let id = cluster.set(0, request).await?.id;
     wait_for_state(&cluster.clients(), &id, CommandState::Dispatched).await?;
-    cli::run(&endpoints, &["ramp", "hold", TAG]).await?.with_code(0)?;
+    cli::run(&endpoints, &["ramp", "hold", TAG])
+        .await?
+        .with_code(0)?;
     wait_for_ramp(client, |ramp| ramp.at.is_some()).await?;
     write_directly(&address(client).await?, 40.0).await?;
     Ok(cluster)
@@ -100,8 +141,13 @@ async fn start_with_changed_device() -> anyhow::Result<Cluster> {
 async fn held_ramp_resumes_from_the_reading() -> anyhow::Result<()> {
     let cluster = start_with_changed_device().await?;
     let before = steps(&cluster).await?.len();
-    cli::run(&cluster.endpoints(), &["ramp", "resume", TAG]).await?.with_code(0)?;
-    let first = wait::until("the next step", wait::SOON, || async { Ok(steps(&cluster).await?.get(before).context("a step")?.1) }).await?;
+    cli::run(&cluster.endpoints(), &["ramp", "resume", TAG])
+        .await?
+        .with_code(0)?;
+    let first = wait::until("the next step", wait::SOON, || async {
+        Ok(steps(&cluster).await?.get(before).context("a step")?.1)
+    })
+    .await?;
     assert!((39.0..=40.0).contains(&first), "{first}");
     cluster.finish()
 }
@@ -112,22 +158,29 @@ async fn ramp_takes_no_step_after_a_quick_restart_of_its_device() -> anyhow::Res
     let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
     let before = steps(&cluster).await?;
     cluster.plant.fault("bank-cryo", "hang_up:20").await?;
-    cluster.nodes[0].wait_for_log("closed the connection").await?;
+    cluster.nodes[0]
+        .wait_for_log("closed the connection")
+        .await?;
     cluster.plant.clear_fault("bank-cryo").await?;
 
-    cli::run(&endpoints, &["ramp", "resume", TAG]).await?.with_code(0)?;
+    cli::run(&endpoints, &["ramp", "resume", TAG])
+        .await?
+        .with_code(0)?;
     crate::backups::wait_for_transition(client, "system/outage/site", "RAISED").await?;
     assert_eq!(steps(&cluster).await?, before);
     cluster.finish()
 }
 
-/// The reassertion is ramped too: its mean slope over any interval stays within the configured rate.
+/// The reassertion is ramped too: its mean slope over any interval stays within the configured
+/// rate.
 #[tokio::test]
 async fn value_changed_at_the_device_is_reasserted_at_the_ramp_rate() -> anyhow::Result<()> {
     let mut cluster = start_cluster(v1::Takeover::Reassert).await?;
     let owner = cluster.owner("cryo").await?;
     let others = cluster.clients_except(owner);
-    let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(10.0))).await?.id;
+    let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(10.0)))
+        .await?
+        .id;
     wait_for_state(&others, &id, CommandState::Verified).await?;
     let steps_before = steps(&cluster).await?.len();
     let address = address(&others[0]).await?;
@@ -141,16 +194,28 @@ async fn value_changed_at_the_device_is_reasserted_at_the_ramp_rate() -> anyhow:
     .await?;
     let steps = steps(&cluster).await?;
     check_ramp_rate(2.0, &steps[steps_before + 1..])?;
-    assert!(steps.len() >= steps_before + 1 + 8, "8 mV at 5 mV/s and ten steps a second: {steps:?}");
+    assert!(
+        steps.len() >= steps_before + 1 + 8,
+        "8 mV at 5 mV/s and ten steps a second: {steps:?}"
+    );
     cluster.finish()
 }
 
-/// Restarts one node whose tag has `takeover = "safe"` and the safe value 0. The device has the value `found` by then.
-async fn take_over_with_safe_policy(ramp_per_s: Option<f64>, found: f32) -> anyhow::Result<(Cluster, String)> {
+/// Restarts one node whose tag has `takeover = "safe"` and the safe value 0. The device has the
+/// value `found` by then.
+async fn take_over_with_safe_policy(
+    ramp_per_s: Option<f64>,
+    found: f32,
+) -> anyhow::Result<(Cluster, String)> {
     let mut cluster = Cluster::start(1).await?;
     reconfigure(&cluster.nodes[0].client, |site| {
         let gain = tag(site, "bank-cryo", "gain")?;
-        (gain.ramp_per_s, gain.safe) = (ramp_per_s, Some(v1::Value { kind: Some(Kind::Integer(0)) }));
+        (gain.ramp_per_s, gain.safe) = (
+            ramp_per_s,
+            Some(v1::Value {
+                kind: Some(Kind::Integer(0)),
+            }),
+        );
         gain.set_takeover(v1::Takeover::Safe);
         Ok(())
     })
@@ -166,7 +231,10 @@ async fn take_over_with_safe_policy(ramp_per_s: Option<f64>, found: f32) -> anyh
 }
 
 /// Waits until the last write to the device meets a condition.
-async fn wait_for_last_step(cluster: &Cluster, condition: impl Fn(f64) -> bool) -> anyhow::Result<f64> {
+async fn wait_for_last_step(
+    cluster: &Cluster,
+    condition: impl Fn(f64) -> bool,
+) -> anyhow::Result<f64> {
     wait::until("the expected write", wait::SOON, || async {
         let last = steps(cluster).await?.pop().context("a step")?.1;
         ensure!(condition(last), "{last}");
@@ -183,7 +251,8 @@ async fn takeover_writes_the_safe_value_of_an_unreadable_tag() -> anyhow::Result
 }
 
 #[tokio::test]
-async fn takeover_raises_an_alarm_until_the_readback_confirms_the_safe_value() -> anyhow::Result<()> {
+async fn takeover_raises_an_alarm_until_the_readback_confirms_the_safe_value() -> anyhow::Result<()>
+{
     let (mut cluster, address) = take_over_with_safe_policy(None, 30.5).await?;
     wait_for_last_step(&cluster, |value| value == 0.0).await?;
     cluster.nodes[0].stop().await?;
@@ -224,19 +293,28 @@ async fn takeover_ramp_to_the_safe_value_survives_refusals_with_an_alarm() -> an
 }
 
 #[tokio::test]
-async fn takeover_ramp_takes_no_step_while_its_restarted_device_is_unreadable() -> anyhow::Result<()> {
+async fn takeover_ramp_takes_no_step_while_its_restarted_device_is_unreadable() -> anyhow::Result<()>
+{
     let (cluster, address) = take_over_with_safe_policy(Some(0.01), 30.5).await?;
     wait_for_last_step(&cluster, |value| value < 30.5).await?;
     cluster.plant.fault("bank-cryo", "hang_up:50").await?;
     // A step that is already on its way can replace the value, which is then written again.
-    wait::until("an alarm while the value is not a number", wait::SOON, || async {
-        if !wait_for_last_step(&cluster, |_| true).await?.is_nan() {
-            write_directly(&address, f32::NAN).await?;
-        }
-        ensure!(alarms::alarm(&cluster.nodes[0].client, NOT_SAFE).await?.active);
-        ensure!(wait_for_last_step(&cluster, |_| true).await?.is_nan());
-        Ok(())
-    })
+    wait::until(
+        "an alarm while the value is not a number",
+        wait::SOON,
+        || async {
+            if !wait_for_last_step(&cluster, |_| true).await?.is_nan() {
+                write_directly(&address, f32::NAN).await?;
+            }
+            ensure!(
+                alarms::alarm(&cluster.nodes[0].client, NOT_SAFE)
+                    .await?
+                    .active
+            );
+            ensure!(wait_for_last_step(&cluster, |_| true).await?.is_nan());
+            Ok(())
+        },
+    )
     .await?;
     cluster.plant.clear_fault("bank-cryo").await?;
 
@@ -244,7 +322,10 @@ async fn takeover_ramp_takes_no_step_while_its_restarted_device_is_unreadable() 
     write_directly(&address, 0.005).await?;
     wait_for_last_step(&cluster, |value| value == 0.0).await?;
     let after = &steps(&cluster).await?[count..];
-    assert!(after.len() > 2 && after.iter().all(|(_, value)| *value < 0.0051), "the ramp must start from the reading: {after:?}");
+    assert!(
+        after.len() > 2 && after.iter().all(|(_, value)| *value < 0.0051),
+        "the ramp must start from the reading: {after:?}"
+    );
     cluster.finish()
 }
 
@@ -253,31 +334,73 @@ async fn paused_ramp_stays_paused_after_takeover_until_resumed() -> anyhow::Resu
     let mut cluster = start_cluster(v1::Takeover::Reassert).await?;
     let owner = cluster.owner("cryo").await?;
     let (others, endpoints) = (cluster.clients_except(owner), cluster.endpoints());
-    let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0))).await?.id;
+    let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0)))
+        .await?
+        .id;
     wait_for_step_above(&cluster, 5.0).await?;
-    let held = cli::run(&endpoints, &["ramp", "hold", TAG, "--reason", "look", "--as", "bob", "--json"]).await?.with_code(0)?.json()?;
-    assert_eq!((&held["command"], &held["ramp"]["state"], &held["ramp"]["by"]), (&json!(id), &json!("held"), &json!("bob")));
-    let paused_at =
-        wait_for_ramp(&others[0], |ramp| ramp.at.is_some()).await?.at.and_then(number).context("the paused ramp has no position")?;
+    let held = cli::run(
+        &endpoints,
+        &[
+            "ramp", "hold", TAG, "--reason", "look", "--as", "bob", "--json",
+        ],
+    )
+    .await?
+    .with_code(0)?
+    .json()?;
+    assert_eq!(
+        (
+            &held["command"],
+            &held["ramp"]["state"],
+            &held["ramp"]["by"]
+        ),
+        (&json!(id), &json!("held"), &json!("bob"))
+    );
+    let paused_at = wait_for_ramp(&others[0], |ramp| ramp.at.is_some())
+        .await?
+        .at
+        .and_then(number)
+        .context("the paused ramp has no position")?;
     let before = steps(&cluster).await?;
-    assert!(before.last().is_some_and(|step| is_near(step.1, paused_at)), "the ramp must pause at its last step, {paused_at}: {before:?}");
+    assert!(
+        before.last().is_some_and(|step| is_near(step.1, paused_at)),
+        "the ramp must pause at its last step, {paused_at}: {before:?}"
+    );
 
     cluster.nodes[owner].kill9()?;
     // The ramp started at 0. The successor restarts it from the device's reading.
-    let inherited =
-        wait_for_ramp(&others[0], |ramp| ramp.start.clone().and_then(number).is_some_and(|from| is_near(from, paused_at))).await?;
+    let inherited = wait_for_ramp(&others[0], |ramp| {
+        ramp.start
+            .clone()
+            .and_then(number)
+            .is_some_and(|from| is_near(from, paused_at))
+    })
+    .await?;
     assert_eq!(inherited.state(), v1::RampState::Held, "{inherited:?}");
-    assert_eq!(steps(&cluster).await?, before, "the successor must not step a paused ramp");
+    assert_eq!(
+        steps(&cluster).await?,
+        before,
+        "the successor must not step a paused ramp"
+    );
 
-    let resumed = cli::run(&endpoints, &["ramp", "resume", TAG, "--json"]).await?.with_code(0)?.json()?;
+    let resumed = cli::run(&endpoints, &["ramp", "resume", TAG, "--json"])
+        .await?
+        .with_code(0)?
+        .json()?;
     assert_eq!(resumed["ramp"]["state"], json!("ramping"));
     let running = wait_for_ramp(&others[0], |ramp| ramp.time_to_target_s.is_some()).await?;
-    assert!(running.time_to_target_s.is_some_and(|left| left <= ((30.0 - paused_at) / RATE).ceil()), "{running:?} from {paused_at}");
+    assert!(
+        running
+            .time_to_target_s
+            .is_some_and(|left| left <= ((30.0 - paused_at) / RATE).ceil()),
+        "{running:?} from {paused_at}"
+    );
     wait_for_state(&others, &id, CommandState::Verified).await?;
     let all = steps(&cluster).await?;
     check_ramp_rate(0.0, &all)?;
     assert_eq!(all.last().map(|step| step.1), Some(30.0));
-    let too_late = cli::run(&endpoints, &["ramp", "stop", TAG]).await?.with_code(1)?;
+    let too_late = cli::run(&endpoints, &["ramp", "stop", TAG])
+        .await?
+        .with_code(1)?;
     assert!(too_late.err.starts_with("LAB3026"), "{}", too_late.err);
     cluster.finish()
 }
@@ -288,14 +411,26 @@ async fn ramp_stalled_by_takeover_raises_an_alarm_and_has_no_countdown() -> anyh
     let mut cluster = start_cluster(v1::Takeover::Hold).await?;
     let owner = cluster.owner("cryo").await?;
     let (others, endpoints) = (cluster.clients_except(owner), cluster.endpoints());
-    let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0))).await?.id;
+    let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0)))
+        .await?
+        .id;
     wait_for_step_above(&cluster, 2.0).await?;
     wait_for_ramp(&others[0], |ramp| ramp.time_to_target_s.is_some()).await?;
     cluster.nodes[owner].kill9()?;
     crate::backups::wait_for_transition(&others[0], ALARM, "RAISED").await?;
-    assert_eq!(others[0].reading(TAG).await?.ramp.context("a ramp")?.time_to_target_s, None);
+    assert_eq!(
+        others[0]
+            .reading(TAG)
+            .await?
+            .ramp
+            .context("a ramp")?
+            .time_to_target_s,
+        None
+    );
 
-    cli::run(&endpoints, &["cluster", "confirm", TAG]).await?.with_code(0)?;
+    cli::run(&endpoints, &["cluster", "confirm", TAG])
+        .await?
+        .with_code(0)?;
     wait_for_state(&others, &id, CommandState::Verified).await?;
     assert!(!alarms::alarm(&others[0], ALARM).await?.active);
     check_ramp_rate(0.0, &steps(&cluster).await?)?;
@@ -307,36 +442,79 @@ async fn stopped_ramp_keeps_its_position_as_setpoint_after_takeover() -> anyhow:
     let mut cluster = start_cluster(v1::Takeover::Reassert).await?;
     let owner = cluster.owner("cryo").await?;
     let (others, endpoints) = (cluster.clients_except(owner), cluster.endpoints());
-    let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0))).await?.id;
+    let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0)))
+        .await?
+        .id;
     wait_for_step_above(&cluster, 5.0).await?;
-    let stopped = cli::run(&endpoints, &["ramp", "stop", TAG, "--reason", "smoke", "--as", "bob", "--json"]).await?.with_code(0)?.json()?;
+    let stopped = cli::run(
+        &endpoints,
+        &[
+            "ramp", "stop", TAG, "--reason", "smoke", "--as", "bob", "--json",
+        ],
+    )
+    .await?
+    .with_code(0)?
+    .json()?;
     assert_eq!(stopped["ramp"]["state"], json!("stopped"), "{stopped:#}");
     let last = steps(&cluster).await?.pop().context("a step")?.1;
-    assert!(stopped["ramp"]["at"].as_f64().is_some_and(|at| is_near(at, last)), "{last}: {stopped:#}");
+    assert!(
+        stopped["ramp"]["at"]
+            .as_f64()
+            .is_some_and(|at| is_near(at, last)),
+        "{last}: {stopped:#}"
+    );
     let command = wait_for_state(&others, &id, CommandState::Cancelled).await?;
-    assert!(command.error.is_some_and(|error| error.code == "LAB3016" && error.message.contains("stopped by bob")));
+    assert!(
+        command.error.is_some_and(
+            |error| error.code == "LAB3016" && error.message.contains("stopped by bob")
+        )
+    );
 
     cluster.nodes[owner].kill9()?;
-    wait::until("a successor that has read the device", wait::SOON, || async {
-        let reading = others[0].reading(TAG).await?;
-        let good = labkeeper_tests::harness::client::quality(&reading) == v1::Quality::Good;
-        ensure!(good && reading.owner != cluster.nodes[owner].name, "{reading:?}");
-        let set = reading.setpoint.context("a setpoint")?;
-        let is_at_last_step = set.value.clone().and_then(number).is_some_and(|value| is_near(value, last));
-        ensure!(is_at_last_step && (set.revision, set.actor.as_str()) == (2, "bob"), "{set:?}");
-        Ok(())
-    })
+    wait::until(
+        "a successor that has read the device",
+        wait::SOON,
+        || async {
+            let reading = others[0].reading(TAG).await?;
+            let good = labkeeper_tests::harness::client::quality(&reading) == v1::Quality::Good;
+            ensure!(
+                good && reading.owner != cluster.nodes[owner].name,
+                "{reading:?}"
+            );
+            let set = reading.setpoint.context("a setpoint")?;
+            let is_at_last_step = set
+                .value
+                .clone()
+                .and_then(number)
+                .is_some_and(|value| is_near(value, last));
+            ensure!(
+                is_at_last_step && (set.revision, set.actor.as_str()) == (2, "bob"),
+                "{set:?}"
+            );
+            Ok(())
+        },
+    )
     .await?;
     // A new command for the same device is executed after any write that the takeover caused.
     set_anywhere(&others, 0, setpoint(TAG, Kind::Number(last + 1.0))).await?;
     wait_for_step_above(&cluster, last + 0.9).await?;
-    let all: Vec<f64> = steps(&cluster).await?.into_iter().map(|step| step.1).collect();
-    assert!(all.iter().all(|value| *value <= last + 1.001), "the stopped ramp continued: {all:?}");
+    let all: Vec<f64> = steps(&cluster)
+        .await?
+        .into_iter()
+        .map(|step| step.1)
+        .collect();
+    assert!(
+        all.iter().all(|value| *value <= last + 1.001),
+        "the stopped ramp continued: {all:?}"
+    );
     cluster.finish()
 }
 
 /// Waits until the ramp status that a node reports satisfies `predicate`.
-async fn wait_for_ramp(client: &Client, predicate: impl Fn(&v1::Ramp) -> bool) -> anyhow::Result<v1::Ramp> {
+async fn wait_for_ramp(
+    client: &Client,
+    predicate: impl Fn(&v1::Ramp) -> bool,
+) -> anyhow::Result<v1::Ramp> {
     wait::until("the expected ramp status", wait::SOON, || async {
         let ramp = client.reading(TAG).await?.ramp.context("a ramp")?;
         ensure!(predicate(&ramp), "{ramp:?}");
@@ -351,18 +529,29 @@ fn is_near(a: f64, b: f64) -> bool {
 }
 
 fn number(value: v1::Value) -> Option<f64> {
-    if let Some(Kind::Number(number)) = value.kind { Some(number) } else { None }
+    if let Some(Kind::Number(number)) = value.kind {
+        Some(number)
+    } else {
+        None
+    }
 }
 
 /// Checks that no single step, and no interval between steps, exceeds the configured rate.
 fn check_ramp_rate(from: f64, steps: &[(i64, f64)]) -> anyhow::Result<()> {
     let mut previous = from;
     for (n, (time, value)) in steps.iter().enumerate() {
-        ensure!((value - previous).abs() <= STEP_MAX, "step {n} from {previous} to {value} in {steps:?}");
+        ensure!(
+            (value - previous).abs() <= STEP_MAX,
+            "step {n} from {previous} to {value} in {steps:?}"
+        );
         previous = *value;
         for (later, later_value) in &steps[n..] {
             let max_change = RATE * ((later - time) as f64 / 1e9) + STEP_MAX;
-            ensure!((later_value - value).abs() <= max_change, "from {value} to {later_value} within {} ns", later - time);
+            ensure!(
+                (later_value - value).abs() <= max_change,
+                "from {value} to {later_value} within {} ns",
+                later - time
+            );
         }
     }
     Ok(())
@@ -370,12 +559,20 @@ fn check_ramp_rate(from: f64, steps: &[(i64, f64)]) -> anyhow::Result<()> {
 
 /// Returns the time and value of each write that reached the device.
 async fn steps(cluster: &Cluster) -> anyhow::Result<Vec<(i64, f64)>> {
-    let writes = cluster.plant.writes_to("bank-cryo", "holding", REGISTER).await?;
-    Ok(writes.iter().map(|write| (write.time_unix_ns, decode_f32(write))).collect())
+    let writes = cluster
+        .plant
+        .writes_to("bank-cryo", "holding", REGISTER)
+        .await?;
+    Ok(writes
+        .iter()
+        .map(|write| (write.time_unix_ns, decode_f32(write)))
+        .collect())
 }
 
 fn decode_f32(write: &Write) -> f64 {
-    f64::from(f32::from_bits(u32::from(write.values[0]) << 16 | u32::from(write.values[1])))
+    f64::from(f32::from_bits(
+        u32::from(write.values[0]) << 16 | u32::from(write.values[1]),
+    ))
 }
 
 /// Waits until the last step exceeds `value`, and returns that step's value.
@@ -389,18 +586,42 @@ async fn wait_for_step_above(cluster: &Cluster, value: f64) -> anyhow::Result<f6
 }
 
 /// Waits until the first client reports the command in `state`.
-async fn wait_for_state(clients: &[Client], id: &str, state: CommandState) -> anyhow::Result<v1::Command> {
-    wait::until(&format!("the command to be {state:?}"), 2 * wait::SOON, || async {
-        let command = clients[0].command(id).await?;
-        ensure!(command.state() == state, "{:?}: {:?}", command.state(), command.steps);
-        Ok(command)
-    })
+async fn wait_for_state(
+    clients: &[Client],
+    id: &str,
+    state: CommandState,
+) -> anyhow::Result<v1::Command> {
+    wait::until(
+        &format!("the command to be {state:?}"),
+        2 * wait::SOON,
+        || async {
+            let command = clients[0].command(id).await?;
+            ensure!(
+                command.state() == state,
+                "{:?}: {:?}",
+                command.state(),
+                command.steps
+            );
+            Ok(command)
+        },
+    )
     .await
 }
 
 async fn address(client: &Client) -> anyhow::Result<String> {
-    let site = client.site().get_site(v1::GetSiteRequest::default()).await?.into_inner().site.context("a site")?;
-    Ok(site.devices.get("bank-cryo").context("the device")?.address.clone())
+    let site = client
+        .site()
+        .get_site(v1::GetSiteRequest::default())
+        .await?
+        .into_inner()
+        .site
+        .context("a site")?;
+    Ok(site
+        .devices
+        .get("bank-cryo")
+        .context("the device")?
+        .address
+        .clone())
 }
 
 /// Writes an `f32` to the device directly over Modbus, bypassing Labkeeper.

@@ -1,4 +1,5 @@
-//! Tests that the files of the releases since 0.2.0 are not edited. They cannot be regenerated, so this file lists the CRC-32 of each.
+//! Tests that the files of the releases since 0.2.0 are not edited. They cannot be regenerated, so
+//! this file lists the CRC-32 of each.
 
 use crate::released::assert_unedited;
 use labkeeper_tests::harness::released::{V0_2, V0_3};

@@ -1,5 +1,6 @@
-//! Tests the released binaries together with this build, as during an upgrade. Their CLIs run against this build's nodes and vice versa.
-//! Nodes are upgraded in place one by one and then downgraded again. Each request either works or is rejected.
+//! Tests the released binaries together with this build, as during an upgrade. Their CLIs run
+//! against this build's nodes and vice versa. Nodes are upgraded in place one by one and then
+//! downgraded again. Each request either works or is rejected.
 
 use anyhow::ensure;
 use labkeeper_tests::harness::auth::{ADMIN, PASSWORD};
@@ -73,7 +74,11 @@ fn commands_of(release: Release) -> Vec<&'static str> {
 }
 
 /// Runs a command and returns its exit status and JSON keys.
-async fn status_and_keys(program: &Program, endpoints: &str, line: &str) -> anyhow::Result<(i32, InterfaceLines)> {
+async fn status_and_keys(
+    program: &Program,
+    endpoints: &str,
+    line: &str,
+) -> anyhow::Result<(i32, InterfaceLines)> {
     let args: Vec<&str> = line.split(' ').chain(["--json"]).collect();
     let output = program.run(endpoints, &args).await?;
     let mut keys = InterfaceLines::new();
@@ -83,15 +88,24 @@ async fn status_and_keys(program: &Program, endpoints: &str, line: &str) -> anyh
     Ok((output.code, keys))
 }
 
-/// Checks that both CLIs exit with the same status against the same nodes, and that this build prints every key that the released one
-/// prints.
-async fn check_clis_agree(cluster: &Cluster, released: &Path, lines: &[&str]) -> anyhow::Result<()> {
+/// Checks that both CLIs exit with the same status against the same nodes, and that this build
+/// prints every key that the released one prints.
+async fn check_clis_agree(
+    cluster: &Cluster,
+    released: &Path,
+    lines: &[&str],
+) -> anyhow::Result<()> {
     let (current_cli, endpoints) = (cluster.cli_for(ADMIN)?, cluster.endpoints());
-    let released_cli = Program { path: released.to_path_buf(), ..current_cli.clone() };
+    let released_cli = Program {
+        path: released.to_path_buf(),
+        ..current_cli.clone()
+    };
     let mut mismatches = Vec::new();
     for line in lines {
-        let ((released_code, released_keys), (current_code, current_keys)) =
-            (status_and_keys(&released_cli, &endpoints, line).await?, status_and_keys(&current_cli, &endpoints, line).await?);
+        let ((released_code, released_keys), (current_code, current_keys)) = (
+            status_and_keys(&released_cli, &endpoints, line).await?,
+            status_and_keys(&current_cli, &endpoints, line).await?,
+        );
         let missing: Vec<_> = released_keys.difference(&current_keys).collect();
         if released_code != current_code || !missing.is_empty() {
             mismatches.push(format!("{line}: exit status {released_code} before, {current_code} now; missing keys {missing:?}"));
@@ -103,7 +117,9 @@ async fn check_clis_agree(cluster: &Cluster, released: &Path, lines: &[&str]) ->
 
 #[tokio::test]
 async fn released_cli_works_with_current_nodes() -> anyhow::Result<()> {
-    let Some(released) = released::program() else { return Ok(()) };
+    let Some(released) = released::program() else {
+        return Ok(());
+    };
     let cluster = Cluster::without_faults(3).await?;
     check_clis_agree(&cluster, &released, &commands_of(V0_1)).await?;
     cluster.finish()
@@ -111,8 +127,14 @@ async fn released_cli_works_with_current_nodes() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn current_cli_works_with_released_nodes() -> anyhow::Result<()> {
-    let Some(released) = released::program() else { return Ok(()) };
-    let cluster = Setup::new(3, Lab::standard()?).with_program(&released).with_long_lease().start().await?;
+    let Some(released) = released::program() else {
+        return Ok(());
+    };
+    let cluster = Setup::new(3, Lab::standard()?)
+        .with_program(&released)
+        .with_long_lease()
+        .start()
+        .await?;
     check_clis_agree(&cluster, &released, &commands_of(V0_1)).await?;
     cluster.finish()
 }
@@ -128,13 +150,33 @@ async fn cli_of_0_3_0_works_with_a_current_authenticated_site() -> anyhow::Resul
 }
 
 async fn check_released_cli(release: Release) -> anyhow::Result<()> {
-    let Some(released) = release.program() else { return Ok(()) };
-    let cluster = Setup::new(3, Lab::standard()?).with_auth().with_long_lease().start().await?;
+    let Some(released) = release.program() else {
+        return Ok(());
+    };
+    let cluster = Setup::new(3, Lab::standard()?)
+        .with_auth()
+        .with_long_lease()
+        .start()
+        .await?;
     check_clis_agree(&cluster, &released, &commands_of(release)).await?;
     cluster.add_user("bob", &["operator"]).await?;
-    let (bob, endpoints) = (Program { path: released, ..cluster.cli_for("bob")? }, cluster.endpoints());
-    bob.run_with_input(&endpoints, &["login", "bob", "--fingerprint", &cluster.fingerprint()?], PASSWORD).await?.with_code(0)?;
-    bob.run(&endpoints, &["set", TAG, "13.5", "--wait", "verified"]).await?.with_code(0)?;
+    let (bob, endpoints) = (
+        Program {
+            path: released,
+            ..cluster.cli_for("bob")?
+        },
+        cluster.endpoints(),
+    );
+    bob.run_with_input(
+        &endpoints,
+        &["login", "bob", "--fingerprint", &cluster.fingerprint()?],
+        PASSWORD,
+    )
+    .await?
+    .with_code(0)?;
+    bob.run(&endpoints, &["set", TAG, "13.5", "--wait", "verified"])
+        .await?
+        .with_code(0)?;
     cluster.finish()
 }
 
@@ -149,8 +191,15 @@ async fn current_cli_works_with_an_authenticated_site_of_0_3_0() -> anyhow::Resu
 }
 
 async fn check_released_site(release: Release) -> anyhow::Result<()> {
-    let Some(released) = release.program() else { return Ok(()) };
-    let cluster = Setup::new(3, Lab::standard()?).with_program(&released).with_auth().with_long_lease().start().await?;
+    let Some(released) = release.program() else {
+        return Ok(());
+    };
+    let cluster = Setup::new(3, Lab::standard()?)
+        .with_program(&released)
+        .with_auth()
+        .with_long_lease()
+        .start()
+        .await?;
     check_clis_agree(&cluster, &released, &commands_of(release)).await?;
     cluster.finish()
 }
@@ -160,33 +209,69 @@ async fn check_cluster_works(cluster: &Cluster, value: f64) -> anyhow::Result<()
     cluster.wait_settled().await?;
     for (n, node) in cluster.nodes.iter().enumerate() {
         let (endpoint, value) = (node.grpc.address().to_string(), value + n as f64 / 8.0);
-        let args = ["set", TAG, &value.to_string(), "--wait", "verified", "--json"];
+        let args = [
+            "set",
+            TAG,
+            &value.to_string(),
+            "--wait",
+            "verified",
+            "--json",
+        ];
         let set = cli::run(&endpoint, &args).await?.with_code(0)?.json()?;
-        ensure!(set["state"] == json!("verified"), "through {}: {set}", node.name);
+        ensure!(
+            set["state"] == json!("verified"),
+            "through {}: {set}",
+            node.name
+        );
         wait::until("the same setpoint at all nodes", wait::SOON, || async {
             for node in &cluster.nodes {
-                let reading = cli::run(&node.grpc.address().to_string(), &["get", TAG, "--json"]).await?.with_code(0)?.json()?;
-                ensure!(reading["setpoint"]["value"] == json!(value), "{}: {reading}", node.name);
+                let reading = cli::run(&node.grpc.address().to_string(), &["get", TAG, "--json"])
+                    .await?
+                    .with_code(0)?
+                    .json()?;
+                ensure!(
+                    reading["setpoint"]["value"] == json!(value),
+                    "{}: {reading}",
+                    node.name
+                );
             }
             Ok(())
         })
         .await?;
     }
     // Compares the audit chains of all nodes, entry by entry.
-    cli::run(&cluster.endpoints(), &["audit", "verify"]).await?.with_code(0)?;
+    cli::run(&cluster.endpoints(), &["audit", "verify"])
+        .await?
+        .with_code(0)?;
     Ok(())
 }
 
 /// Replaces the binary of each node in turn, keeping its data, while the site stays in service.
-async fn replace_binaries(cluster: &mut Cluster, release: Release, program: Option<&Path>, value: f64) -> anyhow::Result<()> {
+async fn replace_binaries(
+    cluster: &mut Cluster,
+    release: Release,
+    program: Option<&Path>,
+    value: f64,
+) -> anyhow::Result<()> {
     for n in 0..cluster.nodes.len() {
         cluster.nodes[n].stop().await?;
         cluster.nodes[n].set_program(program);
         cluster.nodes[n].start().await?;
         check_cluster_works(cluster, value + n as f64).await?;
-        let (name, status) = (&cluster.nodes[n].name, cluster.nodes[n].client.status().await?);
-        let running_version = status.nodes.iter().find(|node| node.name == *name).map(|node| node.version.as_str());
-        assert_eq!(running_version == Some(release.version), program.is_some(), "{name} runs {running_version:?}");
+        let (name, status) = (
+            &cluster.nodes[n].name,
+            cluster.nodes[n].client.status().await?,
+        );
+        let running_version = status
+            .nodes
+            .iter()
+            .find(|node| node.name == *name)
+            .map(|node| node.version.as_str());
+        assert_eq!(
+            running_version == Some(release.version),
+            program.is_some(),
+            "{name} runs {running_version:?}"
+        );
     }
     Ok(())
 }
@@ -207,24 +292,37 @@ async fn nodes_of_0_3_0_can_be_upgraded_and_downgraded_one_by_one() -> anyhow::R
 }
 
 async fn upgrade_and_downgrade(release: Release) -> anyhow::Result<()> {
-    let Some(released) = release.program() else { return Ok(()) };
-    let mut cluster = Setup::new(3, Lab::standard()?).with_program(&released).start().await?;
+    let Some(released) = release.program() else {
+        return Ok(());
+    };
+    let mut cluster = Setup::new(3, Lab::standard()?)
+        .with_program(&released)
+        .start()
+        .await?;
     check_cluster_works(&cluster, 10.0).await?;
     replace_binaries(&mut cluster, release, None, 20.0).await?;
     replace_binaries(&mut cluster, release, Some(&released), 30.0).await?;
     let log: String = cluster.nodes.iter().map(|node| node.log()).collect();
-    ensure!(!log.contains("LAB1007"), "a data directory was treated as damaged");
+    ensure!(
+        !log.contains("LAB1007"),
+        "a data directory was treated as damaged"
+    );
     cluster.finish()
 }
 
 #[tokio::test]
 async fn site_of_0_1_0_can_be_downgraded_after_running_this_build() -> anyhow::Result<()> {
-    let Some(released) = released::program() else { return Ok(()) };
+    let Some(released) = released::program() else {
+        return Ok(());
+    };
     let (_exclusive, mut cluster) = released::reopen().await?;
     let (current_cli, endpoints) = (released::command_line(&mut cluster)?, cluster.endpoints());
     let tag = "cryo/chiller-2/temperature_setpoint";
     let set = ["set", tag, "18.5", "--wait", "verified"];
-    wait::until("this build to accept a setpoint", wait::SOON, || async { current_cli.run(&endpoints, &set).await?.with_code(0) }).await?;
+    wait::until("this build to accept a setpoint", wait::SOON, || async {
+        current_cli.run(&endpoints, &set).await?.with_code(0)
+    })
+    .await?;
     for node in &mut cluster.nodes {
         node.stop().await?;
         node.set_program(Some(&released));
@@ -232,12 +330,26 @@ async fn site_of_0_1_0_can_be_downgraded_after_running_this_build() -> anyhow::R
     for node in &mut cluster.nodes {
         node.start().await?;
     }
-    let released_cli = Program { path: released, environment: Vec::new() };
-    wait::until("the released binary to show the setpoint", wait::SOON, || async {
-        let reading = released_cli.run(&endpoints, &["get", tag, "--json"]).await?.with_code(0)?.json()?;
-        ensure!(reading["setpoint"]["value"] == json!(18.5), "{reading}");
-        released_cli.run(&endpoints, &["audit", "verify"]).await?.with_code(0)
-    })
+    let released_cli = Program {
+        path: released,
+        environment: Vec::new(),
+    };
+    wait::until(
+        "the released binary to show the setpoint",
+        wait::SOON,
+        || async {
+            let reading = released_cli
+                .run(&endpoints, &["get", tag, "--json"])
+                .await?
+                .with_code(0)?
+                .json()?;
+            ensure!(reading["setpoint"]["value"] == json!(18.5), "{reading}");
+            released_cli
+                .run(&endpoints, &["audit", "verify"])
+                .await?
+                .with_code(0)
+        },
+    )
     .await?;
     cluster.finish()
 }

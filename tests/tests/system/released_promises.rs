@@ -1,7 +1,8 @@
-//! Tests that the interfaces of every release still exist: gRPC methods and fields, routes, JSON keys, exit codes, error codes, metrics and
-//! configuration keys. The current lists are taken from the product itself, and each must include the list of each release (see
-//! `tests/src/harness/compatibility.rs`). CLI flags are tested next to their definition, and the Python API in
-//! `python/tests/test_released.py`.
+//! Tests that the interfaces of every release still exist: gRPC methods and fields, routes, JSON
+//! keys, exit codes, error codes, metrics and configuration keys. The current lists are taken from
+//! the product itself, and each must include the list of each release (see
+//! `tests/src/harness/compatibility.rs`). CLI flags are tested next to their definition, and the
+//! Python API in `python/tests/test_released.py`.
 
 use anyhow::{Context as _, ensure};
 use labkeeper_model::ErrorCode;
@@ -18,16 +19,26 @@ use std::path::Path;
 
 #[test]
 fn no_released_protocol_method_field_or_number_is_removed() -> anyhow::Result<()> {
-    compatibility::check_against_releases("protocol.txt", &compatibility::protobuf_lines(labkeeper_proto::DESCRIPTORS)?)
+    compatibility::check_against_releases(
+        "protocol.txt",
+        &compatibility::protobuf_lines(labkeeper_proto::DESCRIPTORS)?,
+    )
 }
 
 #[test]
 fn no_released_error_code_is_removed() -> anyhow::Result<()> {
-    compatibility::check_against_releases("errors.txt", &ErrorCode::TABLE.iter().map(|(code, name, ..)| format!("{code} {name}")).collect())
+    compatibility::check_against_releases(
+        "errors.txt",
+        &ErrorCode::TABLE
+            .iter()
+            .map(|(code, name, ..)| format!("{code} {name}"))
+            .collect(),
+    )
 }
 
-/// The commands to run, in order and with `--json`, against the site that 0.1.0 stored. FILE is its site file. The output of a command that
-/// is added here becomes a stable interface in the next release.
+/// The commands to run, in order and with `--json`, against the site that 0.1.0 stored. FILE is its
+/// site file. The output of a command that is added here becomes a stable interface in the next
+/// release.
 const COMMANDS: &[&str] = &[
     "get cryo/chiller-2/temperature_setpoint",
     "get **",
@@ -80,7 +91,8 @@ const COMMANDS: &[&str] = &[
     "site apply FILE --yes",
 ];
 
-/// The same for the site of 0.2.0, which has authentication. These run through `admin.sock`. DIR is the site's folder.
+/// The same for the site of 0.2.0, which has authentication. These run through `admin.sock`. DIR is
+/// the site's folder.
 const AUTH_COMMANDS: &[&str] = &[
     "cluster status",
     "cluster level",
@@ -127,9 +139,13 @@ const AUTH_COMMANDS: &[&str] = &[
     "access open --reason test",
 ];
 
-/// The commands that follow once authentication is off. The first two call every node, and `admin.sock` authenticates a client only to its
-/// own node.
-const COMMANDS_WITH_AUTH_OFF: &[&str] = &["history status", "history verify", "access close --reason test"];
+/// The commands that follow once authentication is off. The first two call every node, and
+/// `admin.sock` authenticates a client only to its own node.
+const COMMANDS_WITH_AUTH_OFF: &[&str] = &[
+    "history status",
+    "history verify",
+    "access close --reason test",
+];
 
 /// The same for the site of 0.3.0, which stays at feature level 3.
 const LEVEL_3_COMMANDS: &[&str] = &[
@@ -204,13 +220,28 @@ const LEVEL_4_COMMANDS: &[&str] = &[
     "oidc show",
 ];
 
-/// Returns the exit status of each command and the keys that it prints. A command that prompts for a password or a secret gets one.
-async fn cli_interface(program: &Program, endpoints: &str, dir: &Path, commands: &[&str]) -> anyhow::Result<InterfaceLines> {
+/// Returns the exit status of each command and the keys that it prints. A command that prompts for
+/// a password or a secret gets one.
+async fn cli_interface(
+    program: &Program,
+    endpoints: &str,
+    dir: &Path,
+    commands: &[&str],
+) -> anyhow::Result<InterfaceLines> {
     let mut lines = InterfaceLines::new();
-    let expand = |word: &str| word.replace("FILE", "DIR/site.toml").replace("DIR", &dir.display().to_string());
+    let expand = |word: &str| {
+        word.replace("FILE", "DIR/site.toml")
+            .replace("DIR", &dir.display().to_string())
+    };
     for command in commands {
         let args: Vec<String> = command.split(' ').chain(["--json"]).map(expand).collect();
-        let output = program.run_with_input(endpoints, &args.iter().map(String::as_str).collect::<Vec<_>>(), PASSWORD).await?;
+        let output = program
+            .run_with_input(
+                endpoints,
+                &args.iter().map(String::as_str).collect::<Vec<_>>(),
+                PASSWORD,
+            )
+            .await?;
         lines.insert(format!("{command} -> {}", output.code));
         // The output is one JSON document, or one per line.
         for document in serde_json::Deserializer::from_str(&output.out).into_iter::<Value>() {
@@ -225,13 +256,26 @@ async fn cli_interface(program: &Program, endpoints: &str, dir: &Path, commands:
     Ok(lines)
 }
 
-/// Returns every route with its methods. The node rejects DELETE on every route, and lists the allowed methods in its response.
+/// Returns every route with its methods. The node rejects DELETE on every route, and lists the
+/// allowed methods in its response.
 async fn route_interface(client: &Client) -> anyhow::Result<InterfaceLines> {
     let mut lines = InterfaceLines::new();
     for path in ROUTES {
-        let response = reqwest::Client::new().delete(client.url(path)).send().await?;
-        let allowed = response.headers().get("allow").and_then(|methods| methods.to_str().ok()).unwrap_or_default();
-        lines.extend(allowed.split(',').filter(|method| !method.is_empty()).map(|method| format!("{method} {path}")));
+        let response = reqwest::Client::new()
+            .delete(client.url(path))
+            .send()
+            .await?;
+        let allowed = response
+            .headers()
+            .get("allow")
+            .and_then(|methods| methods.to_str().ok())
+            .unwrap_or_default();
+        lines.extend(
+            allowed
+                .split(',')
+                .filter(|method| !method.is_empty())
+                .map(|method| format!("{method} {path}")),
+        );
     }
     Ok(lines)
 }
@@ -432,33 +476,59 @@ async fn response_interface(client: &Client, paths: &[&str]) -> anyhow::Result<I
 async fn metric_interface(client: &Client, path: &str) -> anyhow::Result<InterfaceLines> {
     let (_, text) = client.get(path).await?;
     let metric = |line: &str| {
-        let (name, labels) = line.rsplit_once(' ')?.0.split_once('{').unwrap_or((line.split(' ').next()?, ""));
-        let labels: Vec<&str> = labels.split("\",").filter_map(|label| Some(label.split_once('=')?.0)).collect();
+        let (name, labels) = line
+            .rsplit_once(' ')?
+            .0
+            .split_once('{')
+            .unwrap_or((line.split(' ').next()?, ""));
+        let labels: Vec<&str> = labels
+            .split("\",")
+            .filter_map(|label| Some(label.split_once('=')?.0))
+            .collect();
         Some(format!("{name} {}", labels.join(" ")).trim_end().to_owned())
     };
-    Ok(text.lines().filter(|line| !line.starts_with('#')).filter_map(metric).collect())
+    Ok(text
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .filter_map(metric)
+        .collect())
 }
 
 async fn wait_for_devices_online(client: &Client, count: u32) -> anyhow::Result<()> {
     wait::until("control of the devices", wait::SOON, || async {
-        let (owned, online) = client
-            .status()
-            .await?
-            .segments
-            .iter()
-            .fold((0, 0), |(owned, online), segment| (owned + u32::from(!segment.owner.is_empty()), online + segment.devices_online));
-        ensure!((owned, online) == (3, count), "{owned} segments are owned, {online} devices are online");
+        let (owned, online) =
+            client
+                .status()
+                .await?
+                .segments
+                .iter()
+                .fold((0, 0), |(owned, online), segment| {
+                    (
+                        owned + u32::from(!segment.owner.is_empty()),
+                        online + segment.devices_online,
+                    )
+                });
+        ensure!(
+            (owned, online) == (3, count),
+            "{owned} segments are owned, {online} devices are online"
+        );
         Ok(())
     })
     .await
 }
 
-/// Waits until the node has a good reading of every readable tag, and shows the hold that the restart puts on the magnet's current.
+/// Waits until the node has a good reading of every readable tag, and shows the hold that the
+/// restart puts on the magnet's current.
 async fn wait_for_readings_and_hold(client: &Client) -> anyhow::Result<()> {
     wait::until("all readings and a hold", wait::SOON, || async {
         let mut readings = client.readings("**").await?;
-        ensure!(readings.iter().any(|reading| reading.hold.is_some()), "no tag is on hold");
-        readings.retain(|reading| quality(reading) != Quality::Good && reading.tag != "furnace/psu-1/pulse");
+        ensure!(
+            readings.iter().any(|reading| reading.hold.is_some()),
+            "no tag is on hold"
+        );
+        readings.retain(|reading| {
+            quality(reading) != Quality::Good && reading.tag != "furnace/psu-1/pulse"
+        });
         ensure!(readings.is_empty(), "{readings:?}");
         Ok(())
     })
@@ -466,11 +536,18 @@ async fn wait_for_readings_and_hold(client: &Client) -> anyhow::Result<()> {
 }
 
 /// Runs [`AUTH_COMMANDS`] and [`COMMANDS_WITH_AUTH_OFF`], and returns their exit statuses and keys.
-async fn auth_cli_interface(program: &Program, socket: &str, cluster: &Cluster) -> anyhow::Result<InterfaceLines> {
+async fn auth_cli_interface(
+    program: &Program,
+    socket: &str,
+    cluster: &Cluster,
+) -> anyhow::Result<InterfaceLines> {
     let mut lines = cli_interface(program, socket, cluster.dir(), AUTH_COMMANDS).await?;
     for node in &cluster.nodes {
         let anonymous = node.client.without_token();
-        wait::until("authentication to be off on every node", wait::SOON, || anonymous.readings("cryo/**")).await?;
+        wait::until("authentication to be off on every node", wait::SOON, || {
+            anonymous.readings("cryo/**")
+        })
+        .await?;
     }
     lines.extend(cli_interface(program, socket, cluster.dir(), COMMANDS_WITH_AUTH_OFF).await?);
     Ok(lines)
@@ -490,14 +567,21 @@ fn check_all<const N: usize>(lists: [(&str, InterfaceLines); N]) -> anyhow::Resu
 #[tokio::test]
 async fn no_released_route_key_exit_code_or_metric_is_removed() -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = released::reopen().await?;
-    let (program, endpoints, client) = (released::command_line(&mut cluster)?, cluster.endpoints(), cluster.nodes[0].client.clone());
+    let (program, endpoints, client) = (
+        released::command_line(&mut cluster)?,
+        cluster.endpoints(),
+        cluster.nodes[0].client.clone(),
+    );
     wait_for_devices_online(&client, 8).await?;
     wait_for_readings_and_hold(&client).await?;
     check_all([
         ("figures.txt", metric_interface(&client, "/metrics").await?),
         ("routes.txt", route_interface(&client).await?),
         ("answers.txt", response_interface(&client, GET_PATHS).await?),
-        ("command-line.txt", cli_interface(&program, &endpoints, cluster.dir(), COMMANDS).await?),
+        (
+            "command-line.txt",
+            cli_interface(&program, &endpoints, cluster.dir(), COMMANDS).await?,
+        ),
     ])?;
     cluster.finish()
 }
@@ -505,24 +589,64 @@ async fn no_released_route_key_exit_code_or_metric_is_removed() -> anyhow::Resul
 #[tokio::test]
 async fn no_released_interface_of_an_authenticated_site_is_removed() -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = SITE_0_2.reopen().await?;
-    let (program, socket) = (released::command_line(&mut cluster)?, cluster.nodes[0].admin_sock().display().to_string());
+    let (program, socket) = (
+        released::command_line(&mut cluster)?,
+        cluster.nodes[0].admin_sock().display().to_string(),
+    );
     wait_for_devices_online(&cluster.nodes[0].client, 8).await?;
     wait_for_readings_and_hold(&cluster.nodes[0].client).await?;
-    wait::until("the first measurement of each metric", wait::SOON, || async {
-        let node = cluster.nodes[0].client.status().await?.nodes.into_iter().next().context("a node")?;
-        ensure!(node.disk.is_some() && node.clock_ahead_ms.is_some(), "{node:?}");
-        Ok(())
-    })
+    wait::until(
+        "the first measurement of each metric",
+        wait::SOON,
+        || async {
+            let node = cluster.nodes[0]
+                .client
+                .status()
+                .await?
+                .nodes
+                .into_iter()
+                .next()
+                .context("a node")?;
+            ensure!(
+                node.disk.is_some() && node.clock_ahead_ms.is_some(),
+                "{node:?}"
+            );
+            Ok(())
+        },
+    )
     .await?;
-    let token = program.run(&socket, &["token", "create", "--site", "--json", "test", "admin"]).await?.with_code(0)?.text("token")?;
-    // Without TLS: an HTTPS client would check the node's certificate against today's date, and the node's clock is in the past.
+    let token = program
+        .run(
+            &socket,
+            &["token", "create", "--site", "--json", "test", "admin"],
+        )
+        .await?
+        .with_code(0)?
+        .text("token")?;
+    // Without TLS: an HTTPS client would check the node's certificate against today's date, and the
+    // node's clock is in the past.
     let client = cluster.nodes[0].client.with_token(&token).without_tls();
-    std::fs::write(cluster.dir().join("samples.csv"), "tag,time,value\ncryo/chiller-1/flow,2026-12-23T00:00:00Z,15\n")?;
+    std::fs::write(
+        cluster.dir().join("samples.csv"),
+        "tag,time,value\ncryo/chiller-1/flow,2026-12-23T00:00:00Z,15\n",
+    )?;
     check_all([
-        ("closed-figures.txt", metric_interface(&client, "/metrics").await?),
-        ("tag-figures.txt", metric_interface(&client, "/metrics/tags").await?),
-        ("closed-answers.txt", response_interface(&client, AUTH_GET_PATHS).await?),
-        ("closed-command-line.txt", auth_cli_interface(&program, &socket, &cluster).await?),
+        (
+            "closed-figures.txt",
+            metric_interface(&client, "/metrics").await?,
+        ),
+        (
+            "tag-figures.txt",
+            metric_interface(&client, "/metrics/tags").await?,
+        ),
+        (
+            "closed-answers.txt",
+            response_interface(&client, AUTH_GET_PATHS).await?,
+        ),
+        (
+            "closed-command-line.txt",
+            auth_cli_interface(&program, &socket, &cluster).await?,
+        ),
     ])?;
     cluster.finish()
 }
@@ -530,19 +654,35 @@ async fn no_released_interface_of_an_authenticated_site_is_removed() -> anyhow::
 #[tokio::test]
 async fn no_released_interface_of_a_site_at_level_3_is_removed() -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = SITE_0_3.reopen().await?;
-    let (program, socket) = (released::command_line(&mut cluster)?, cluster.nodes[0].admin_sock().display().to_string());
+    let (program, socket) = (
+        released::command_line(&mut cluster)?,
+        cluster.nodes[0].admin_sock().display().to_string(),
+    );
     let client = cluster.nodes[0].client.without_tls();
     wait_for_devices_online(&client, 9).await?;
     for tag in ["cryo/calc/rise", "furnace/furnace-1/zone2_setpoint"] {
         wait::until("a good reading", wait::SOON, || async {
-            ensure!(client.readings(tag).await?.iter().any(|reading| quality(reading) == Quality::Good), "{tag} has none");
+            ensure!(
+                client
+                    .readings(tag)
+                    .await?
+                    .iter()
+                    .any(|reading| quality(reading) == Quality::Good),
+                "{tag} has none"
+            );
             Ok(())
         })
         .await?;
     }
     check_all([
-        ("level-3-answers.txt", response_interface(&client, LEVEL_3_GET_PATHS).await?),
-        ("level-3-command-line.txt", cli_interface(&program, &socket, cluster.dir(), LEVEL_3_COMMANDS).await?),
+        (
+            "level-3-answers.txt",
+            response_interface(&client, LEVEL_3_GET_PATHS).await?,
+        ),
+        (
+            "level-3-command-line.txt",
+            cli_interface(&program, &socket, cluster.dir(), LEVEL_3_COMMANDS).await?,
+        ),
     ])?;
     cluster.finish()
 }
@@ -550,18 +690,42 @@ async fn no_released_interface_of_a_site_at_level_3_is_removed() -> anyhow::Resu
 #[tokio::test]
 async fn no_released_interface_of_a_site_at_level_4_is_removed() -> anyhow::Result<()> {
     let cluster = Cluster::without_faults(1).await?;
-    let (client, socket) = (&cluster.nodes[0].client, cluster.nodes[0].admin_sock().display().to_string());
+    let (client, socket) = (
+        &cluster.nodes[0].client,
+        cluster.nodes[0].admin_sock().display().to_string(),
+    );
     for (path, request) in [
-        ("/api/v1/runs/start", json!({"requestId": "01a28527-f485-76f9-b1ba-6dc8aa4421d9", "label": "scan"})),
-        ("/api/v1/runs/rows", json!({"run": 1, "columns": [{"name": "x", "unit": "mm", "element": "u8", "lengths": [1], "data": "AQ=="}]})),
-        ("/api/v1/runs/report", json!({"id": 1, "rows": 1, "end": "done"})),
+        (
+            "/api/v1/runs/start",
+            json!({"requestId": "01a28527-f485-76f9-b1ba-6dc8aa4421d9", "label": "scan"}),
+        ),
+        (
+            "/api/v1/runs/rows",
+            json!({"run": 1, "columns": [{"name": "x", "unit": "mm", "element": "u8", "lengths": [1], "data": "AQ=="}]}),
+        ),
+        (
+            "/api/v1/runs/report",
+            json!({"id": 1, "rows": 1, "end": "done"}),
+        ),
     ] {
         let (status, text) = client.post(path, &request).await?;
         ensure!(status == 200, "{path}: {text}");
     }
     check_all([
-        ("level-4-answers.txt", response_interface(client, LEVEL_4_GET_PATHS).await?),
-        ("level-4-command-line.txt", cli_interface(&Program::under_test()?, &socket, cluster.dir(), LEVEL_4_COMMANDS).await?),
+        (
+            "level-4-answers.txt",
+            response_interface(client, LEVEL_4_GET_PATHS).await?,
+        ),
+        (
+            "level-4-command-line.txt",
+            cli_interface(
+                &Program::under_test()?,
+                &socket,
+                cluster.dir(),
+                LEVEL_4_COMMANDS,
+            )
+            .await?,
+        ),
     ])?;
     cluster.finish()
 }
@@ -570,12 +734,40 @@ async fn no_released_interface_of_a_site_at_level_4_is_removed() -> anyhow::Resu
 #[tokio::test]
 async fn no_released_key_of_site_toml_or_node_toml_is_removed() -> anyhow::Result<()> {
     for version in ["0.2.0", "0.3.0", "0.4.0"] {
-        let (release_dir, dir) = (repo::root().join("tests/released").join(version).join("promises"), tempfile::tempdir()?);
-        cli::run("", &["site", "check", &release_dir.join("site.toml").display().to_string()]).await?.with_code(0)?;
+        let (release_dir, dir) = (
+            repo::root()
+                .join("tests/released")
+                .join(version)
+                .join("promises"),
+            tempfile::tempdir()?,
+        );
+        cli::run(
+            "",
+            &[
+                "site",
+                "check",
+                &release_dir.join("site.toml").display().to_string(),
+            ],
+        )
+        .await?
+        .with_code(0)?;
         // `restore` reads node.toml first, and then fails on the missing backup. It opens no port.
-        let (config, backup) = (dir.path().join("node.toml"), dir.path().join("missing.lkb").display().to_string());
+        let (config, backup) = (
+            dir.path().join("node.toml"),
+            dir.path().join("missing.lkb").display().to_string(),
+        );
         std::fs::copy(release_dir.join("node.toml"), &config)?;
-        cli::run("", &["restore", &backup, "--config", &config.display().to_string()]).await?.expect_error("missing.lkb")?;
+        cli::run(
+            "",
+            &[
+                "restore",
+                &backup,
+                "--config",
+                &config.display().to_string(),
+            ],
+        )
+        .await?
+        .expect_error("missing.lkb")?;
     }
     Ok(())
 }

@@ -1,16 +1,19 @@
-//! Tests that this build opens the site with authentication that each release since 0.2.0 stored, shows the same state, and continues from
-//! it. The site is opened from its log, from its snapshot and from its backup.
+//! Tests that this build opens the site with authentication that each release since 0.2.0 stored,
+//! shows the same state, and continues from it. The site is opened from its log, from its snapshot
+//! and from its backup.
 //!
 //! A test failure is always a defect of this build, never of the files in `tests/released`.
 
 use crate::released::{
-    RECORDED_OUTPUTS, RecordedOutput, check_outputs_match, expect_compatible, expected, remove_key, remove_outages, restart, retain_alarms,
+    RECORDED_OUTPUTS, RecordedOutput, check_outputs_match, expect_compatible, expected, remove_key,
+    remove_outages, restart, retain_alarms,
 };
 use anyhow::{Context as _, ensure};
 use labkeeper_tests::Cluster;
 use labkeeper_tests::harness::cli::{CliOutput, Program};
 use labkeeper_tests::harness::released::{
-    self, NEWEST_LEVEL, Release, SITE_0_2, SITE_0_3, SNAPSHOT_0_2, SNAPSHOT_0_3, StoredSite, V0_2, V0_3,
+    self, NEWEST_LEVEL, Release, SITE_0_2, SITE_0_3, SNAPSHOT_0_2, SNAPSHOT_0_3, StoredSite, V0_2,
+    V0_3,
 };
 use labkeeper_tests::harness::wait;
 use serde_json::{Value, json};
@@ -26,16 +29,36 @@ const RECORDED_AUTH_OUTPUTS: &[RecordedOutput] = &[
     // The test itself uses the token.
     ("tokens.json", &["token", "ls", "--json"], &["tokens.used"]),
     // Each node keeps its list of unauthenticated clients in memory.
-    ("access.json", &["access", "status", "--json"], &["strangers"]),
+    (
+        "access.json",
+        &["access", "status", "--json"],
+        &["strangers"],
+    ),
 ];
 
 /// The outputs of the features of level 3.
 const RECORDED_LEVEL_3_OUTPUTS: &[RecordedOutput] = &[
-    ("logbook-show-2.json", &["logbook", "show", "2", "--json"], &[]),
+    (
+        "logbook-show-2.json",
+        &["logbook", "show", "2", "--json"],
+        &[],
+    ),
     ("preset-list.json", &["preset", "list", "--json"], &[]),
-    ("preset-night.json", &["preset", "show", "night", "--json"], &[]),
-    ("restores.json", &["preset", "list", "--restores", "--json"], &[]),
-    ("screen-history-stand.json", &["screen", "history", "stand", "--json"], &[]),
+    (
+        "preset-night.json",
+        &["preset", "show", "night", "--json"],
+        &[],
+    ),
+    (
+        "restores.json",
+        &["preset", "list", "--restores", "--json"],
+        &[],
+    ),
+    (
+        "screen-history-stand.json",
+        &["screen", "history", "stand", "--json"],
+        &[],
+    ),
 ];
 
 /// The data that a release stored.
@@ -57,14 +80,21 @@ const DATA_0_2: ReleasedData = ReleasedData {
     snapshot: SNAPSHOT_0_2,
     passphrase: "released-0.2-passphrase",
     history: &[
-        ("history-imported.csv.xz", "history cryo/chiller-1/outlet_temperature --from 2026-12-24 --to 2026-12-25 --csv"),
+        (
+            "history-imported.csv.xz",
+            "history cryo/chiller-1/outlet_temperature --from 2026-12-24 --to 2026-12-25 --csv",
+        ),
         (
             "history-recorded.csv.xz",
             "history cryo/chiller-1/outlet_temperature cryo/chiller-1/return_temperature cryo/chiller-1/temperature_setpoint \
              --from 2026-12-26T02:07 --to 2026-12-26T02:20 --csv",
         ),
     ],
-    executed: ("set cryo/chiller-1/temperature_setpoint 12.5 --wait verified --id 01900000-0000-7000-8000-000000000001", 1, 55),
+    executed: (
+        "set cryo/chiller-1/temperature_setpoint 12.5 --wait verified --id 01900000-0000-7000-8000-000000000001",
+        1,
+        55,
+    ),
 };
 
 const DATA_0_3: ReleasedData = ReleasedData {
@@ -76,13 +106,22 @@ const DATA_0_3: ReleasedData = ReleasedData {
         "history.csv.xz",
         "history cryo/calc/rise cryo/chiller-1/*temperature* --from 2026-12-29T06:59:51Z --to 2026-12-29T07:00:11Z --csv",
     )],
-    executed: ("set furnace/furnace-1/zone2_setpoint 45 --wait verified --id 01a2c099-20b4-763f-a943-3dcfe64825e4", 2, 3308),
+    executed: (
+        "set furnace/furnace-1/zone2_setpoint 45 --wait verified --id 01a2c099-20b4-763f-a943-3dcfe64825e4",
+        2,
+        3308,
+    ),
 };
 
 impl ReleasedData {
-    /// Returns the outputs in `lists` that were recorded for this release. `released_files.rs` fails if one of its files is lost.
+    /// Returns the outputs in `lists` that were recorded for this release. `released_files.rs`
+    /// fails if one of its files is lost.
     fn recorded(&self, lists: &[&[RecordedOutput]]) -> Vec<RecordedOutput> {
-        lists.concat().into_iter().filter(|(file, ..)| self.release.folder().join("expected").join(file).exists()).collect()
+        lists
+            .concat()
+            .into_iter()
+            .filter(|(file, ..)| self.release.folder().join("expected").join(file).exists())
+            .collect()
     }
 }
 
@@ -109,38 +148,71 @@ impl Admin {
         })
     }
 
-    /// Logs in with a stored password, trusting only the certificate authority that the release showed.
+    /// Logs in with a stored password, trusting only the certificate authority that the release
+    /// showed.
     async fn log_in(&self, user: &str) -> anyhow::Result<Program> {
-        let status: Value = serde_json::from_str(&expected(self.data.release, "cluster-status.json")?)?;
-        let authority = status["keys"]["authorities"][0].as_str().context("a fingerprint")?;
-        let program =
-            self.program.clone().with_env("LABKEEPER_CREDENTIALS", &self.dir.join(user).join("credentials.toml").display().to_string());
+        let status: Value =
+            serde_json::from_str(&expected(self.data.release, "cluster-status.json")?)?;
+        let authority = status["keys"]["authorities"][0]
+            .as_str()
+            .context("a fingerprint")?;
+        let program = self.program.clone().with_env(
+            "LABKEEPER_CREDENTIALS",
+            &self
+                .dir
+                .join(user)
+                .join("credentials.toml")
+                .display()
+                .to_string(),
+        );
         program
-            .run_with_input(&self.endpoint, &["login", user, "--fingerprint", authority], &format!("released-0.2-{user}"))
+            .run_with_input(
+                &self.endpoint,
+                &["login", user, "--fingerprint", authority],
+                &format!("released-0.2-{user}"),
+            )
             .await?
             .with_code(0)?;
         Ok(program)
     }
 
     async fn run(&self, line: &str) -> anyhow::Result<CliOutput> {
-        self.program.run(&self.socket, &line.split(' ').collect::<Vec<_>>()).await
+        self.program
+            .run(&self.socket, &line.split(' ').collect::<Vec<_>>())
+            .await
     }
 
     async fn json(&self, line: &str) -> anyhow::Result<Value> {
-        self.run(&format!("{line} --json")).await?.with_code(0)?.json()
+        self.run(&format!("{line} --json"))
+            .await?
+            .with_code(0)?
+            .json()
     }
 }
 
-/// Waits until the site has the given feature level, and shows the state and the history that the release showed.
+/// Waits until the site has the given feature level, and shows the state and the history that the
+/// release showed.
 async fn check_state_at_level(level: u32, admin: &Admin) -> anyhow::Result<()> {
     let release = admin.data.release;
-    let shown = admin.data.recorded(&[RECORDED_OUTPUTS, RECORDED_AUTH_OUTPUTS, RECORDED_LEVEL_3_OUTPUTS]);
+    let shown = admin.data.recorded(&[
+        RECORDED_OUTPUTS,
+        RECORDED_AUTH_OUTPUTS,
+        RECORDED_LEVEL_3_OUTPUTS,
+    ]);
     let old_alarms = expected(release, "alarms-all.json")?;
     let adjust = |document: &mut Value| {
-        [["nodes", "level"], ["site", "level"], ["site", "newest_level"]].iter().for_each(|path| remove_key(document, path));
+        [
+            ["nodes", "level"],
+            ["site", "level"],
+            ["site", "newest_level"],
+        ]
+        .iter()
+        .for_each(|path| remove_key(document, path));
         remove_outages(document);
         // A higher feature level may add kinds of alarms.
-        retain_alarms(document, &|name| level == release.level || old_alarms.contains(&name.to_string()));
+        retain_alarms(document, &|name| {
+            level == release.level || old_alarms.contains(&name.to_string())
+        });
     };
     // One check runs up to 16 commands, which takes many seconds on a busy host.
     wait::until("the state that the release showed", wait::SOON * 4, || {
@@ -149,81 +221,182 @@ async fn check_state_at_level(level: u32, admin: &Admin) -> anyhow::Result<()> {
     .await?;
     assert_eq!(admin.json("cluster level").await?["level"], json!(level));
     // This is the file that was applied last.
-    let site = release.folder().join("expected/site.toml").display().to_string();
-    let plan = admin.program.run(&admin.socket, &["site", "plan", &site, "--json"]).await?.with_code(0)?.json()?;
+    let site = release
+        .folder()
+        .join("expected/site.toml")
+        .display()
+        .to_string();
+    let plan = admin
+        .program
+        .run(&admin.socket, &["site", "plan", &site, "--json"])
+        .await?
+        .with_code(0)?
+        .json()?;
     assert_eq!(plan["changes"], json!([]));
     for (file, query) in admin.data.history {
-        let before = tokio::process::Command::new("xz").arg("-dc").arg(release.folder().join("expected").join(file)).output().await?;
+        let before = tokio::process::Command::new("xz")
+            .arg("-dc")
+            .arg(release.folder().join("expected").join(file))
+            .output()
+            .await?;
         ensure!(before.status.success(), "xz cannot unpack {file}");
-        let (before, current) = (String::from_utf8(before.stdout)?, admin.run(query).await?.with_code(0)?.out);
+        let (before, current) = (
+            String::from_utf8(before.stdout)?,
+            admin.run(query).await?.with_code(0)?.out,
+        );
         ensure!(
             before == current,
             "{file} differs, first at {:?}",
-            before.lines().zip(current.lines()).find(|(before, current)| before != current)
+            before
+                .lines()
+                .zip(current.lines())
+                .find(|(before, current)| before != current)
         );
     }
     check_screens_and_logbook(admin).await?;
     check_audit_continues(admin).await
 }
 
-/// Checks that the exports of the screen, its image and the logbook are unchanged, if the release has them.
+/// Checks that the exports of the screen, its image and the logbook are unchanged, if the release
+/// has them.
 async fn check_screens_and_logbook(admin: &Admin) -> anyhow::Result<()> {
     let release = admin.data.release;
     if release.level < 3 {
         return Ok(());
     }
     let dir = tempfile::tempdir()?;
-    admin.program.run(&admin.socket, &["screen", "pull", &dir.path().display().to_string()]).await?.with_code(0)?;
+    admin
+        .program
+        .run(
+            &admin.socket,
+            &["screen", "pull", &dir.path().display().to_string()],
+        )
+        .await?
+        .with_code(0)?;
     for file in ["screens.lock", "stand.svg", "stand.toml"] {
-        assert_eq!(std::fs::read_to_string(dir.path().join(file))?, expected(release, &format!("screens/{file}"))?);
+        assert_eq!(
+            std::fs::read_to_string(dir.path().join(file))?,
+            expected(release, &format!("screens/{file}"))?
+        );
     }
-    let logbook = admin.run("logbook export --format csv").await?.with_code(0)?.out;
-    ensure!(logbook.starts_with(&expected(release, "logbook.csv")?), "the logbook does not start with the stored entries:\n{logbook}");
+    let logbook = admin
+        .run("logbook export --format csv")
+        .await?
+        .with_code(0)?
+        .out;
+    ensure!(
+        logbook.starts_with(&expected(release, "logbook.csv")?),
+        "the logbook does not start with the stored entries:\n{logbook}"
+    );
     Ok(())
 }
 
-/// Checks that the audit log has the entries that the release showed, including their hashes, and that the chain is intact.
+/// Checks that the audit log has the entries that the release showed, including their hashes, and
+/// that the chain is intact.
 async fn check_audit_continues(admin: &Admin) -> anyhow::Result<()> {
     let before: Vec<Value> = serde_json::from_str(&expected(admin.data.release, "audit-ls.json")?)?;
     let current = admin.json("audit ls --limit 1000").await?;
     let first = before[0]["number"].as_u64().context("an entry number")? as usize - 1;
-    let stored = current.as_array().and_then(|entries| entries.get(first..first + before.len())).context("the audit has lost entries")?;
+    let stored = current
+        .as_array()
+        .and_then(|entries| entries.get(first..first + before.len()))
+        .context("the audit has lost entries")?;
     expect_compatible(&json!(before), &json!(stored), "audit-ls.json")?;
     let administrator = admin.log_in("admin").await?;
-    administrator.run(&admin.endpoint, &["audit", "verify"]).await?.with_code(0)?;
-    administrator.run(&admin.endpoint, &["logout"]).await?.with_code(0).map(drop)
+    administrator
+        .run(&admin.endpoint, &["audit", "verify"])
+        .await?
+        .with_code(0)?;
+    administrator
+        .run(&admin.endpoint, &["logout"])
+        .await?
+        .with_code(0)
+        .map(drop)
 }
 
-/// Checks that the stored passwords, token, permissions and secret still work. Sets [`TAG`] to 13.5 and acknowledges [`ALARM`].
+/// Checks that the stored passwords, token, permissions and secret still work. Sets [`TAG`] to 13.5
+/// and acknowledges [`ALARM`].
 async fn make_changes(admin: &Admin, occurrence: u64) -> anyhow::Result<()> {
     let endpoint = &admin.endpoint;
-    admin.program.run(endpoint, &["get", TAG]).await?.expect_error("LAB8001")?;
+    admin
+        .program
+        .run(endpoint, &["get", TAG])
+        .await?
+        .expect_error("LAB8001")?;
     let administrator = admin.log_in("admin").await?;
-    administrator.run(endpoint, &["alarms", "ack", &format!("{ALARM}#{occurrence}"), "--comment", "seen"]).await?.with_code(0)?;
+    administrator
+        .run(
+            endpoint,
+            &[
+                "alarms",
+                "ack",
+                &format!("{ALARM}#{occurrence}"),
+                "--comment",
+                "seen",
+            ],
+        )
+        .await?
+        .with_code(0)?;
     let operator = admin.log_in("operator").await?;
-    operator.run(endpoint, &["set", "furnace/psu-1/voltage_setpoint", "1"]).await?.expect_error("LAB8004")?;
-    operator.run(endpoint, &["set", "cryo/chiller-2/temperature_setpoint", "18.5", "--wait", "verified"]).await?.with_code(0)?;
+    operator
+        .run(endpoint, &["set", "furnace/psu-1/voltage_setpoint", "1"])
+        .await?
+        .expect_error("LAB8004")?;
+    operator
+        .run(
+            endpoint,
+            &[
+                "set",
+                "cryo/chiller-2/temperature_setpoint",
+                "18.5",
+                "--wait",
+                "verified",
+            ],
+        )
+        .await?
+        .with_code(0)?;
 
     let token = std::fs::read_to_string(admin.data.release.folder().join("operator.token"))?;
     let ca = admin.dir.join("lab-a/keys/ca.crt").display().to_string();
-    let script = admin.program.clone().with_env("LABKEEPER_TOKEN", token.trim()).with_env("LABKEEPER_CA_FILE", &ca);
-    script.run(endpoint, &["set", TAG, "13.5", "--wait", "verified"]).await?.with_code(0)?;
-    // The webhook's URL is an encrypted secret. No server listens there, but the node can only try it after decrypting it.
-    admin.run("notify test oncall --timeout 10s").await?.expect_error("Connection refused")?;
+    let script = admin
+        .program
+        .clone()
+        .with_env("LABKEEPER_TOKEN", token.trim())
+        .with_env("LABKEEPER_CA_FILE", &ca);
+    script
+        .run(endpoint, &["set", TAG, "13.5", "--wait", "verified"])
+        .await?
+        .with_code(0)?;
+    // The webhook's URL is an encrypted secret. No server listens there, but the node can only try
+    // it after decrypting it.
+    admin
+        .run("notify test oncall --timeout 10s")
+        .await?
+        .expect_error("Connection refused")?;
     check_changes_are_kept(admin).await
 }
 
 /// Checks that the changes of [`make_changes`] are in the state.
 async fn check_changes_are_kept(admin: &Admin) -> anyhow::Result<()> {
     let reading = admin.json(&format!("get {TAG}")).await?;
-    ensure!(reading["setpoint"]["value"] == json!(13.5) && reading["setpoint"]["by"] == json!("token:scripts"), "{reading}");
-    let alarm = admin.json(&format!("alarms show {ALARM}")).await?.to_string();
+    ensure!(
+        reading["setpoint"]["value"] == json!(13.5)
+            && reading["setpoint"]["by"] == json!("token:scripts"),
+        "{reading}"
+    );
+    let alarm = admin
+        .json(&format!("alarms show {ALARM}"))
+        .await?
+        .to_string();
     ensure!(alarm.contains(r#""acknowledged_by":"admin""#), "{alarm}");
     check_audit_continues(admin).await
 }
 
 async fn raise_level(admin: &Admin) -> anyhow::Result<()> {
-    assert_eq!(admin.json("cluster level raise").await?["level"], json!(NEWEST_LEVEL));
+    assert_eq!(
+        admin.json("cluster level raise").await?["level"],
+        json!(NEWEST_LEVEL)
+    );
     Ok(())
 }
 
@@ -244,10 +417,14 @@ async fn open_log(data: &'static ReleasedData) -> anyhow::Result<()> {
     raise_level(&admin).await?;
     restart(&mut cluster).await?;
     check_state_at_level(NEWEST_LEVEL, &admin).await?;
-    // A command that the release executed is still known by its id, so a retry returns the first outcome.
+    // A command that the release executed is still known by its id, so a retry returns the first
+    // outcome.
     let (line, revision, log_index) = data.executed;
     let retried = admin.json(line).await?;
-    assert_eq!((&retried["revision"], &retried["log_index"]), (&json!(revision), &json!(log_index)));
+    assert_eq!(
+        (&retried["revision"], &retried["log_index"]),
+        (&json!(revision), &json!(log_index))
+    );
     make_changes(&admin, 1).await?;
     cluster.finish()
 }
@@ -269,8 +446,13 @@ async fn open_snapshot(data: &'static ReleasedData) -> anyhow::Result<()> {
     make_changes(&admin, 1).await?;
     raise_level(&admin).await?;
     restart(&mut cluster).await?;
-    wait::until("the changes after a restart", wait::SOON, || check_changes_are_kept(&admin)).await?;
-    admin.json(&format!("set {TAG} 14.5 --wait verified")).await?;
+    wait::until("the changes after a restart", wait::SOON, || {
+        check_changes_are_kept(&admin)
+    })
+    .await?;
+    admin
+        .json(&format!("set {TAG} 14.5 --wait verified"))
+        .await?;
     cluster.finish()
 }
 
@@ -288,13 +470,27 @@ async fn restore_backup(data: &'static ReleasedData) -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = data.site.unpack().await?;
     let admin = Admin::of(&mut cluster, data)?;
     std::fs::remove_dir_all(cluster.nodes[0].data_dir())?;
-    let (backup, config) = (data.release.folder().join("site.lkb").display().to_string(), cluster.nodes[0].config().display().to_string());
-    admin.program.run_with_input("", &["restore", &backup, "--keys", "--yes", "--config", &config], data.passphrase).await?.with_code(0)?;
+    let (backup, config) = (
+        data.release.folder().join("site.lkb").display().to_string(),
+        cluster.nodes[0].config().display().to_string(),
+    );
+    admin
+        .program
+        .run_with_input(
+            "",
+            &["restore", &backup, "--keys", "--yes", "--config", &config],
+            data.passphrase,
+        )
+        .await?
+        .with_code(0)?;
     cluster.nodes[0].start().await?;
     wait::until("control of the devices", wait::SOON, || async {
         let reading = admin.json(&format!("get {TAG}")).await?;
         ensure!(reading["quality"] == json!("good"), "{reading}");
-        ensure!(reading["setpoint"]["value"] == json!(12.5) && !reading["hold"].is_null(), "a restored setpoint is held: {reading}");
+        ensure!(
+            reading["setpoint"]["value"] == json!(12.5) && !reading["hold"].is_null(),
+            "a restored setpoint is held: {reading}"
+        );
         Ok(())
     })
     .await?;
@@ -305,10 +501,23 @@ async fn restore_backup(data: &'static ReleasedData) -> anyhow::Result<()> {
             tokens.retain(|token| token["session"] == json!(false));
         }
     };
-    check_outputs_match(data.release, &shown, without_sessions, &admin.program, &admin.socket).await?;
+    check_outputs_match(
+        data.release,
+        &shown,
+        without_sessions,
+        &admin.program,
+        &admin.socket,
+    )
+    .await?;
     check_screens_and_logbook(&admin).await?;
-    assert_eq!(admin.json("cluster level").await?["level"], json!(NEWEST_LEVEL));
-    admin.run(&format!("cluster confirm {TAG}")).await?.with_code(0)?;
+    assert_eq!(
+        admin.json("cluster level").await?["level"],
+        json!(NEWEST_LEVEL)
+    );
+    admin
+        .run(&format!("cluster confirm {TAG}"))
+        .await?
+        .with_code(0)?;
     // A restore adds 1,000 to the occurrence of each alarm.
     make_changes(&admin, 1_001).await?;
     cluster.finish()

@@ -1,4 +1,5 @@
-//! Tests that a tripped interlock writes the safe value whatever an output reads. The device's own log of writes decides.
+//! Tests that a tripped interlock writes the safe value whatever an output reads. The device's own
+//! log of writes decides.
 
 use anyhow::ensure;
 use labkeeper_tests::harness::plant::Plant;
@@ -21,9 +22,17 @@ door = { register = "holding:6", type = "u16", access = "rw" }
 
 /// Starts one node with all outputs on.
 async fn start(max_age: &str) -> anyhow::Result<Cluster> {
-    let tags: Vec<String> = OUTPUTS.iter().map(|output| format!("a/oven/{output}")).collect();
-    let interlock = format!("[interlocks.door]\nstage = 'protect'\nrequire = 'a/oven/door == 0'\nmax_age = '{max_age}'\ntags = {tags:?}\n");
-    let lab = Lab::empty().segment("a", "lab-a").device("a", "oven", "bank", TAGS)?.text(&interlock);
+    let tags: Vec<String> = OUTPUTS
+        .iter()
+        .map(|output| format!("a/oven/{output}"))
+        .collect();
+    let interlock = format!(
+        "[interlocks.door]\nstage = 'protect'\nrequire = 'a/oven/door == 0'\nmax_age = '{max_age}'\ntags = {tags:?}\n"
+    );
+    let lab = Lab::empty()
+        .segment("a", "lab-a")
+        .device("a", "oven", "bank", TAGS)?
+        .text(&interlock);
     // The cluster never counts as settled, because the write-only tag has no quality.
     let mut cluster = Setup::new(1, lab).with_long_lease().uninitialised().await?;
     cluster.initialize().await?;
@@ -32,22 +41,39 @@ async fn start(max_age: &str) -> anyhow::Result<Cluster> {
     Ok(cluster)
 }
 
-/// Switches the outputs on at the device. `local` stays at 0, and only its readback shows that it is on.
+/// Switches the outputs on at the device. `local` stays at 0, and only its readback shows that it
+/// is on.
 async fn switch_on(cluster: &Cluster) -> anyhow::Result<()> {
     Plant::write_directly(cluster.lab().devices()[0], 0, &[50, 50, 50, 50, 0, 50]).await
 }
 
-/// Waits until each output has received its safe value, not counting the device's first `skipped` writes.
+/// Waits until each output has received its safe value, not counting the device's first `skipped`
+/// writes.
 async fn wait_for_safe_writes(cluster: &Cluster, skipped: usize) -> anyhow::Result<()> {
-    wait::until("every output to receive its safe value", 2 * wait::SOON, || async {
-        let writes = cluster.plant.writes().await?;
-        let is_written = |register| writes.iter().skip(skipped).any(|write| write.address == register && write.values == [0]);
-        let missing: Vec<_> = (0..).zip(OUTPUTS).filter(|(register, _)| !is_written(*register)).collect();
-        ensure!(missing.is_empty(), "not written: {missing:?}");
-        let registers = cluster.plant.read_registers("oven", "holding", 0, 5).await?;
-        ensure!(registers == [0; OUTPUTS.len()], "{registers:?}");
-        Ok(())
-    })
+    wait::until(
+        "every output to receive its safe value",
+        2 * wait::SOON,
+        || async {
+            let writes = cluster.plant.writes().await?;
+            let is_written = |register| {
+                writes
+                    .iter()
+                    .skip(skipped)
+                    .any(|write| write.address == register && write.values == [0])
+            };
+            let missing: Vec<_> = (0..)
+                .zip(OUTPUTS)
+                .filter(|(register, _)| !is_written(*register))
+                .collect();
+            ensure!(missing.is_empty(), "not written: {missing:?}");
+            let registers = cluster
+                .plant
+                .read_registers("oven", "holding", 0, 5)
+                .await?;
+            ensure!(registers == [0; OUTPUTS.len()], "{registers:?}");
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -57,7 +83,8 @@ async fn trip_writes_every_output_that_is_not_known_to_be_safe() -> anyhow::Resu
     Plant::write_directly(cluster.lab().devices()[0], DOOR, &[1]).await?;
     wait_for_safe_writes(&cluster, 0).await?;
 
-    // A new ownership begins during the trip, and never has a good reading of some outputs before it writes.
+    // A new ownership begins during the trip, and never has a good reading of some outputs before
+    // it writes.
     cluster.nodes[0].stop().await?;
     switch_on(&cluster).await?;
     let earlier_writes = cluster.plant.writes().await?.len();
@@ -70,10 +97,18 @@ async fn trip_writes_every_output_that_is_not_known_to_be_safe() -> anyhow::Resu
 async fn outputs_are_written_when_their_device_returns() -> anyhow::Result<()> {
     let cluster = start("2s").await?;
     cluster.plant.fault("oven", "disconnect").await?;
-    wait::until("the missing input to trip the interlock", wait::SOON, || async {
-        ensure!(alarms::alarm(&cluster.nodes[0].client, "interlock/door/tripped").await?.active);
-        Ok(())
-    })
+    wait::until(
+        "the missing input to trip the interlock",
+        wait::SOON,
+        || async {
+            ensure!(
+                alarms::alarm(&cluster.nodes[0].client, "interlock/door/tripped")
+                    .await?
+                    .active
+            );
+            Ok(())
+        },
+    )
     .await?;
     cluster.plant.clear_fault("oven").await?;
     wait_for_safe_writes(&cluster, 0).await?;

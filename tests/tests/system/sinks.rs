@@ -1,5 +1,6 @@
-//! Tests the PostgreSQL sink. The database receives every sample exactly once, despite a leader crash and a database outage. The
-//! sink works over TLS, with the tables and permissions that the manual lists.
+//! Tests the PostgreSQL sink. The database receives every sample exactly once, despite a leader
+//! crash and a database outage. The sink works over TLS, with the tables and permissions that the
+//! manual lists.
 
 use anyhow::ensure;
 use labkeeper_proto::v1;
@@ -14,31 +15,60 @@ use std::os::unix::fs::PermissionsExt as _;
 const TAG: &str = "cryo/bank-cryo/s01";
 
 /// Waits until the database matches the history on all nodes, which must end with the value `last`.
-async fn wait_for_database_to_match(database: &Postgres, cluster: &Cluster, from: i64, last: f64) -> anyhow::Result<()> {
+async fn wait_for_database_to_match(
+    database: &Postgres,
+    cluster: &Cluster,
+    from: i64,
+    last: f64,
+) -> anyhow::Result<()> {
     let select = format!(
         "select (extract(epoch from time) * 1000)::bigint, value, quality from labkeeper_samples where tag = '{TAG}' order by time"
     );
-    wait::until("the database to match the nodes' history", 3 * wait::SOON, || async {
-        let recorded =
-            wait_for_agreement(cluster, TAG, from, |history| history.samples.last().is_some_and(|sample| sample.value == Some(last)))
-                .await?;
-        let expected: Vec<String> =
-            recorded.samples.iter().filter_map(|sample| Some(format!("{}|{}|good", sample.time_ms, sample.value?))).collect();
-        let found: Vec<String> = database.query(&select)?.into_iter().filter(|row| row.ends_with("|good")).collect();
-        ensure!(found == expected, "{found:?}, not {expected:?}");
-        Ok(())
-    })
+    wait::until(
+        "the database to match the nodes' history",
+        3 * wait::SOON,
+        || async {
+            let recorded = wait_for_agreement(cluster, TAG, from, |history| {
+                history
+                    .samples
+                    .last()
+                    .is_some_and(|sample| sample.value == Some(last))
+            })
+            .await?;
+            let expected: Vec<String> = recorded
+                .samples
+                .iter()
+                .filter_map(|sample| Some(format!("{}|{}|good", sample.time_ms, sample.value?)))
+                .collect();
+            let found: Vec<String> = database
+                .query(&select)?
+                .into_iter()
+                .filter(|row| row.ends_with("|good"))
+                .collect();
+            ensure!(found == expected, "{found:?}, not {expected:?}");
+            Ok(())
+        },
+    )
     .await
 }
 
 /// Returns three nodes with a sink for the segment `cryo`, and their password file.
 fn setup_with_sink(database: &Postgres) -> anyhow::Result<(Setup, tempfile::NamedTempFile)> {
     let passwords = tempfile::NamedTempFile::new()?;
-    std::fs::write(passwords.path(), format!("*:*:*:{USER}:{}\n", PASSWORD.replace(':', "\\:")))?;
+    std::fs::write(
+        passwords.path(),
+        format!("*:*:*:{USER}:{}\n", PASSWORD.replace(':', "\\:")),
+    )?;
     std::fs::set_permissions(passwords.path(), Permissions::from_mode(0o600))?;
-    let sink = format!("[sinks.archive]\npostgres = \"{}\"\ntags = [\"cryo/**\"]\n", database.url());
+    let sink = format!(
+        "[sinks.archive]\npostgres = \"{}\"\ntags = [\"cryo/**\"]\n",
+        database.url()
+    );
     let setup = Setup::new(3, Lab::for_nodes(3)?.text(&sink));
-    Ok((setup.with_node_key(&format!("postgres_password_file = {:?}", passwords.path())), passwords))
+    Ok((
+        setup.with_node_key(&format!("postgres_password_file = {:?}", passwords.path())),
+        passwords,
+    ))
 }
 
 #[tokio::test]
@@ -49,17 +79,32 @@ async fn database_matches_history_despite_failover_and_database_outage() -> anyh
     let from = now_ms()? - 60_000;
     set_and_verify_each(&cluster.clients(), TAG, 1..4).await?;
     wait_for_database_to_match(&database, &cluster, from, 3.0).await?;
-    wait::until("the leader to report the sink's progress as a metric", wait::SOON, || async {
-        let leader = cluster.leader().await?;
-        let (_, metrics) = cluster.nodes[leader].client.get("/metrics").await?;
-        let gauge = metrics.lines().find_map(|line| line.strip_prefix("labkeeper_sink_exported_timestamp_seconds{sink=\"archive\"} "));
-        let seconds: i64 = gauge.unwrap_or("0").parse()?;
-        ensure!((from / 1_000..now_ms()? / 1_000 + 60).contains(&seconds), "the gauge is {gauge:?}");
-        Ok(())
-    })
+    wait::until(
+        "the leader to report the sink's progress as a metric",
+        wait::SOON,
+        || async {
+            let leader = cluster.leader().await?;
+            let (_, metrics) = cluster.nodes[leader].client.get("/metrics").await?;
+            let gauge = metrics.lines().find_map(|line| {
+                line.strip_prefix("labkeeper_sink_exported_timestamp_seconds{sink=\"archive\"} ")
+            });
+            let seconds: i64 = gauge.unwrap_or("0").parse()?;
+            ensure!(
+                (from / 1_000..now_ms()? / 1_000 + 60).contains(&seconds),
+                "the gauge is {gauge:?}"
+            );
+            Ok(())
+        },
+    )
     .await?;
-    let status = cli::run(&cluster.endpoints(), &["history", "status"]).await?.with_code(0)?.out;
-    ensure!(status.contains("sink archive: exported up to 20"), "{status}");
+    let status = cli::run(&cluster.endpoints(), &["history", "status"])
+        .await?
+        .with_code(0)?
+        .out;
+    ensure!(
+        status.contains("sink archive: exported up to 20"),
+        "{status}"
+    );
 
     let leader = cluster.leader().await?;
     cluster.nodes[leader].kill9()?;
@@ -71,7 +116,10 @@ async fn database_matches_history_despite_failover_and_database_outage() -> anyh
     database.kill9()?;
     set_and_verify_each(&cluster.clients(), TAG, 7..10).await?;
     wait::until("the outage to be reported", wait::SOON, || async {
-        let status = cli::run(&cluster.endpoints(), &["history", "status"]).await?.with_code(0)?.out;
+        let status = cli::run(&cluster.endpoints(), &["history", "status"])
+            .await?
+            .with_code(0)?
+            .out;
         ensure!(status.contains("; current error: "), "{status}");
         Ok(())
     })
@@ -79,7 +127,9 @@ async fn database_matches_history_despite_failover_and_database_outage() -> anyh
     database.launch().await?;
     wait_for_database_to_match(&database, &cluster, from, 9.0).await?;
     ensure!(
-        database.query("select 1 from labkeeper_samples where tag not like 'cryo/%'")?.is_empty(),
+        database
+            .query("select 1 from labkeeper_samples where tag not like 'cryo/%'")?
+            .is_empty(),
         "the database has tags that were not selected"
     );
     cluster.finish()
@@ -87,16 +137,35 @@ async fn database_matches_history_despite_failover_and_database_outage() -> anyh
 
 /// Waits until the first node leads, and only the given node runs the sink.
 async fn wait_for_sink_node(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
-    wait::until(&format!("only {name} to run the sink"), 2 * wait::SOON, || async {
-        if !cluster.is_leader(0).await {
-            cluster.nodes[0].client.cluster().transfer_leader(v1::TransferLeaderRequest { node: "lab-a".to_owned() }).await?;
-        }
-        for node in cluster.nodes.iter().filter(|node| node.is_running()) {
-            let runs_sink = node.client.get("/metrics").await?.1.contains("{sink=\"archive\"}");
-            ensure!(runs_sink == (node.name == name), "{} runs it: {runs_sink}", node.name);
-        }
-        Ok(())
-    })
+    wait::until(
+        &format!("only {name} to run the sink"),
+        2 * wait::SOON,
+        || async {
+            if !cluster.is_leader(0).await {
+                cluster.nodes[0]
+                    .client
+                    .cluster()
+                    .transfer_leader(v1::TransferLeaderRequest {
+                        node: "lab-a".to_owned(),
+                    })
+                    .await?;
+            }
+            for node in cluster.nodes.iter().filter(|node| node.is_running()) {
+                let runs_sink = node
+                    .client
+                    .get("/metrics")
+                    .await?
+                    .1
+                    .contains("{sink=\"archive\"}");
+                ensure!(
+                    runs_sink == (node.name == name),
+                    "{} runs it: {runs_sink}",
+                    node.name
+                );
+            }
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -107,7 +176,10 @@ async fn sink_moves_between_the_nodes_that_keep_all_history() -> anyhow::Result<
     let mut cluster = setup.with_long_lease().uninitialised().await?;
     let leader = &mut cluster.nodes[0];
     leader.stop().await?;
-    std::fs::write(leader.config(), std::fs::read_to_string(leader.config())? + "\n[history]\nsegments = \"own\"\n")?;
+    std::fs::write(
+        leader.config(),
+        std::fs::read_to_string(leader.config())? + "\n[history]\nsegments = \"own\"\n",
+    )?;
     leader.start().await?;
     cluster.initialize().await?;
     cluster.apply().await?;
@@ -130,7 +202,10 @@ async fn sink_moves_between_the_nodes_that_keep_all_history() -> anyhow::Result<
 
 async fn wait_for_sink_error(cluster: &Cluster, expected: &str) -> anyhow::Result<()> {
     wait::until("the sink's error to be reported", wait::SOON, || async {
-        let status = cli::run(&cluster.endpoints(), &["history", "status"]).await?.with_code(0)?.out;
+        let status = cli::run(&cluster.endpoints(), &["history", "status"])
+            .await?
+            .with_code(0)?
+            .out;
         ensure!(status.contains(expected), "{status}");
         Ok(())
     })
@@ -138,7 +213,8 @@ async fn wait_for_sink_error(cluster: &Cluster, expected: &str) -> anyhow::Resul
 }
 
 #[tokio::test]
-async fn sink_works_over_tls_with_minimal_permissions_and_refuses_another_site() -> anyhow::Result<()> {
+async fn sink_works_over_tls_with_minimal_permissions_and_refuses_another_site()
+-> anyhow::Result<()> {
     let database = Postgres::start().await?;
     let certificate = database.enable_tls()?;
     // The extra column records how long the server would keep the transaction of a frozen leader.
@@ -155,9 +231,15 @@ async fn sink_works_over_tls_with_minimal_permissions_and_refuses_another_site()
     std::fs::write(passwords.path(), "*:*:*:writer:word\n")?;
     std::fs::set_permissions(passwords.path(), Permissions::from_mode(0o600))?;
     let url = database.url().replace(&format!("{USER}@"), "writer@");
-    let sink = format!("[sinks.archive]\npostgres = \"{url}?sslmode=verify-full&sslrootcert={}\"\n", certificate.display());
+    let sink = format!(
+        "[sinks.archive]\npostgres = \"{url}?sslmode=verify-full&sslrootcert={}\"\n",
+        certificate.display()
+    );
     let setup = Setup::new(1, Lab::for_nodes(1)?.text(&sink));
-    let cluster = setup.with_node_key(&format!("postgres_password_file = {:?}", passwords.path())).start().await?;
+    let cluster = setup
+        .with_node_key(&format!("postgres_password_file = {:?}", passwords.path()))
+        .start()
+        .await?;
     let from = now_ms()? - 60_000;
     wait_for_sink_error(&cluster, "cannot create the table labkeeper_positions").await?;
 
@@ -168,10 +250,15 @@ async fn sink_works_over_tls_with_minimal_permissions_and_refuses_another_site()
     )?;
     set_and_verify_each(&cluster.clients(), TAG, 1..2).await?;
     wait_for_database_to_match(&database, &cluster, from, 1.0).await?;
-    assert_eq!(database.query("select distinct idle_timeout from labkeeper_samples")?, ["15s"]);
+    assert_eq!(
+        database.query("select distinct idle_timeout from labkeeper_samples")?,
+        ["15s"]
+    );
     assert_eq!(database.query("select distinct ssl from pg_stat_ssl join pg_stat_activity using (pid) where usename = 'writer'")?, ["t"]);
 
-    database.query("select pg_advisory_xact_lock(7021884); update labkeeper_positions set site = 'other'")?;
+    database.query(
+        "select pg_advisory_xact_lock(7021884); update labkeeper_positions set site = 'other'",
+    )?;
     set_and_verify_each(&cluster.clients(), TAG, 2..3).await?;
     wait_for_sink_error(&cluster, "the database has the history of another site").await?;
     cluster.finish()
@@ -182,11 +269,24 @@ async fn sink_connects_if_its_url_requires_channel_binding() -> anyhow::Result<(
     let database = Postgres::start().await?;
     database.enable_tls()?;
     let passwords = tempfile::NamedTempFile::new()?;
-    std::fs::write(passwords.path(), format!("*:*:*:{USER}:{}\n", PASSWORD.replace(':', "\\:")))?;
-    let sink = format!("[sinks.archive]\npostgres = \"{}?sslmode=require&channel_binding=require\"\n", database.url());
+    std::fs::write(
+        passwords.path(),
+        format!("*:*:*:{USER}:{}\n", PASSWORD.replace(':', "\\:")),
+    )?;
+    let sink = format!(
+        "[sinks.archive]\npostgres = \"{}?sslmode=require&channel_binding=require\"\n",
+        database.url()
+    );
     let setup = Setup::new(1, Lab::for_nodes(1)?.text(&sink));
-    let cluster = setup.with_node_key(&format!("postgres_password_file = {:?}", passwords.path())).start().await?;
-    wait::until("the sink to create its tables", wait::SOON, || async { database.query("select 1 from labkeeper_positions").map(drop) })
+    let cluster = setup
+        .with_node_key(&format!("postgres_password_file = {:?}", passwords.path()))
+        .start()
         .await?;
+    wait::until("the sink to create its tables", wait::SOON, || async {
+        database
+            .query("select 1 from labkeeper_positions")
+            .map(drop)
+    })
+    .await?;
     cluster.finish()
 }

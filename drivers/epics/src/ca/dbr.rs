@@ -1,6 +1,8 @@
-//! The DBR types, in which Channel Access carries a value with its alarm, time or properties. The layouts are those of `db_access.h`.
+//! The DBR types, in which Channel Access carries a value with its alarm, time or properties. The
+//! layouts are those of `db_access.h`.
 //!
-//! A DBR number up to 34 is `7 x form + native type`. A client may ask for any of them, and the server converts the value.
+//! A DBR number up to 34 is `7 x form + native type`. A client may ask for any of them, and the
+//! server converts the value.
 
 use super::message::{Header, status, text};
 use crate::meta::{AlarmLimit, CA_STATES_MAX, Kind, Meta, RECORD_TYPE, parse_number};
@@ -10,7 +12,8 @@ use labkeeper_model::{Timestamp, Value};
 
 /// The size of a STRING, with its terminator.
 pub const STRING_BYTES: usize = 40;
-/// The largest payload of a value. The largest array takes this much when each of its elements must be widened.
+/// The largest payload of a value. The largest array takes this much when each of its elements must
+/// be widened.
 pub const VALUE_BYTES_MAX: usize = 65 << 20;
 /// A DOUBLE holds every whole number up to this one.
 pub const EXACT_MAX: u64 = 1 << 53;
@@ -52,7 +55,15 @@ pub struct Dbr {
 }
 
 impl Native {
-    const ALL: [Self; 7] = [Self::String, Self::Short, Self::Float, Self::Enum, Self::Char, Self::Long, Self::Double];
+    const ALL: [Self; 7] = [
+        Self::String,
+        Self::Short,
+        Self::Float,
+        Self::Enum,
+        Self::Char,
+        Self::Long,
+        Self::Double,
+    ];
 
     #[must_use]
     pub const fn size(self) -> usize {
@@ -63,7 +74,9 @@ impl Native {
     pub(super) fn of(meta: &Meta) -> (Self, u32) {
         match meta.kind {
             _ if meta.is_ca_enum() => (Self::Enum, 1),
-            Kind::Integer(ValueType::U32 | ValueType::I64 | ValueType::U64) | Kind::Real => (Self::Double, 1),
+            Kind::Integer(ValueType::U32 | ValueType::I64 | ValueType::U64) | Kind::Real => {
+                (Self::Double, 1)
+            }
             Kind::Integer(_) | Kind::Bool => (Self::Long, 1),
             Kind::Text => (Self::String, 1),
             Kind::LongText(count) | Kind::Array(ElementType::U8, count) => (Self::Char, count),
@@ -74,7 +87,8 @@ impl Native {
         }
     }
 
-    /// Appends a number. Like an IOC, it drops the fraction for an integer type. A number outside the type's range becomes its limit.
+    /// Appends a number. Like an IOC, it drops the fraction for an integer type. A number outside
+    /// the type's range becomes its limit.
     pub fn put_number(self, number: f64, out: &mut Vec<u8>) {
         match self {
             Self::String => put_text(&format_number(number, None), STRING_BYTES, out),
@@ -87,14 +101,19 @@ impl Native {
         }
     }
 
-    /// Decodes the first element of `bytes`. A STRING may be cut after its terminator. A FLOAT becomes the shortest decimal that stands for
-    /// it, so that 0.1 stays 0.1.
+    /// Decodes the first element of `bytes`. A STRING may be cut after its terminator. A FLOAT
+    /// becomes the shortest decimal that stands for it, so that 0.1 stays 0.1.
     #[must_use]
     pub fn value(self, bytes: &[u8]) -> Option<Value> {
         Some(match self {
             Self::String => Value::Text(text(&bytes[..bytes.len().min(STRING_BYTES)])),
             Self::Short => Value::I64(i16::from_be_bytes(*bytes.first_chunk()?).into()),
-            Self::Float => Value::F64(f32::from_be_bytes(*bytes.first_chunk()?).to_string().parse().ok()?),
+            Self::Float => Value::F64(
+                f32::from_be_bytes(*bytes.first_chunk()?)
+                    .to_string()
+                    .parse()
+                    .ok()?,
+            ),
             Self::Enum => Value::I64(u16::from_be_bytes(*bytes.first_chunk()?).into()),
             Self::Char => Value::I64((*bytes.first()?).into()),
             Self::Long => Value::I64(i32::from_be_bytes(*bytes.first_chunk()?).into()),
@@ -107,10 +126,27 @@ impl Dbr {
     #[must_use]
     pub fn from_number(number: u16) -> Option<Self> {
         if let 37 | 38 = number {
-            return Some(Self { form: if number == 37 { Form::Acknowledgement } else { Form::ClassName }, native: Native::String });
+            return Some(Self {
+                form: if number == 37 {
+                    Form::Acknowledgement
+                } else {
+                    Form::ClassName
+                },
+                native: Native::String,
+            });
         }
-        let form = *[Form::Plain, Form::Status, Form::Time, Form::Graphic, Form::Control].get(usize::from(number / 7))?;
-        Some(Self { form, native: Native::ALL[usize::from(number % 7)] })
+        let form = *[
+            Form::Plain,
+            Form::Status,
+            Form::Time,
+            Form::Graphic,
+            Form::Control,
+        ]
+        .get(usize::from(number / 7))?;
+        Some(Self {
+            form,
+            native: Native::ALL[usize::from(number % 7)],
+        })
     }
 
     #[must_use]
@@ -135,56 +171,98 @@ impl Dbr {
         offsets[self.native as usize]
     }
 
-    /// Appends the response to a read or the update of a monitor. A count of 0 in `header` asks for the current number of elements.
+    /// Appends the response to a read or the update of a monitor. A count of 0 in `header` asks for
+    /// the current number of elements.
     ///
     /// # Errors
-    /// Returns the status for the client if the value cannot be sent in this type. Nothing is appended then.
-    pub(super) fn put_response(self, header: Header, snapshot: &Snapshot, out: &mut Vec<u8>) -> Result<(), u32> {
+    /// Returns the status for the client if the value cannot be sent in this type. Nothing is
+    /// appended then.
+    pub(super) fn put_response(
+        self,
+        header: Header,
+        snapshot: &Snapshot,
+        out: &mut Vec<u8>,
+    ) -> Result<(), u32> {
         let Snapshot { meta, data, .. } = snapshot;
         let available = match data {
             _ if self.form == Form::ClassName => 1,
-            Data::Scalar(Value::Text(text)) if matches!(meta.kind, Kind::LongText(_)) => (text.len() + 1).min(Native::of(meta).1 as usize),
+            Data::Scalar(Value::Text(text)) if matches!(meta.kind, Kind::LongText(_)) => {
+                (text.len() + 1).min(Native::of(meta).1 as usize)
+            }
             Data::Scalar(_) => 1,
             Data::Array(elements) => elements.count(),
         };
-        let count = if header.count == 0 { available } else { header.count as usize };
+        let count = if header.count == 0 {
+            available
+        } else {
+            header.count as usize
+        };
         let length = self.value_offset() + count.max(1) * self.native.size();
         if length > VALUE_BYTES_MAX {
             return Err(status::TOO_LARGE);
         }
         let parsed = match data {
-            Data::Scalar(Value::Text(text)) if meta.kind == Kind::Text && self.native != Native::String => {
-                Some(if text.trim().is_empty() { Value::I64(0) } else { parse_number(text.trim()).ok_or(status::GET_FAILED)? })
+            Data::Scalar(Value::Text(text))
+                if meta.kind == Kind::Text && self.native != Native::String =>
+            {
+                Some(if text.trim().is_empty() {
+                    Value::I64(0)
+                } else {
+                    parse_number(text.trim()).ok_or(status::GET_FAILED)?
+                })
             }
             _ => None,
         };
-        Header { count: count as u32, ..header }.put_with(length, out, |out| {
+        Header {
+            count: count as u32,
+            ..header
+        }
+        .put_with(length, out, |out| {
             let start = out.len();
             self.put_prefix(snapshot, out);
             out.resize(start + self.value_offset(), 0);
             match data {
                 _ if self.form == Form::ClassName => put_text(RECORD_TYPE, STRING_BYTES, out),
                 Data::Scalar(Value::Text(text)) if matches!(meta.kind, Kind::LongText(_)) => {
-                    text.bytes().take(count.min(available - 1)).for_each(|byte| self.native.put_number(byte.into(), out));
+                    text.bytes()
+                        .take(count.min(available - 1))
+                        .for_each(|byte| self.native.put_number(byte.into(), out));
                 }
                 Data::Scalar(value) => self.put_scalar(parsed.as_ref().unwrap_or(value), meta, out),
-                Data::Array(elements) => elements.values().take(count).for_each(|value| self.put_scalar(&value, meta, out)),
+                Data::Array(elements) => elements
+                    .values()
+                    .take(count)
+                    .for_each(|value| self.put_scalar(&value, meta, out)),
             }
         });
         Ok(())
     }
 
-    /// Appends an update whose status is a failure. It needs a payload, because an update without one confirms the end of a monitor.
+    /// Appends an update whose status is a failure. It needs a payload, because an update without
+    /// one confirms the end of a monitor.
     pub(super) fn put_failure(self, header: Header, out: &mut Vec<u8>) {
-        Header { count: 1, ..header }.put_with(self.value_offset() + self.native.size(), out, |_| {});
+        Header { count: 1, ..header }.put_with(
+            self.value_offset() + self.native.size(),
+            out,
+            |_| {},
+        );
     }
 
     fn put_scalar(self, value: &Value, meta: &Meta, out: &mut Vec<u8>) {
-        let number = if let Value::Bool(flag) = value { f64::from(*flag) } else { value.as_f64().unwrap_or_default() };
+        let number = if let Value::Bool(flag) = value {
+            f64::from(*flag)
+        } else {
+            value.as_f64().unwrap_or_default()
+        };
         if self.native != Native::String {
             return self.native.put_number(number, out);
         }
-        let text = match (value, meta.states.get(number as usize).filter(|_| number >= 0.0 && meta.is_ca_enum())) {
+        let text = match (
+            value,
+            meta.states
+                .get(number as usize)
+                .filter(|_| number >= 0.0 && meta.is_ca_enum()),
+        ) {
             (Value::Text(text), _) | (_, Some(text)) => text.clone(),
             (Value::F64(_), None) => format_number(number, Some(meta)),
             (other, None) => other.to_string(),
@@ -194,25 +272,40 @@ impl Dbr {
 
     /// Appends the fields before the value, without their final padding.
     fn put_prefix(self, snapshot: &Snapshot, out: &mut Vec<u8>) {
-        let Snapshot { meta, alarm, time, .. } = snapshot;
-        let put_short = |number: u16, out: &mut Vec<u8>| out.extend_from_slice(&number.to_be_bytes());
+        let Snapshot {
+            meta, alarm, time, ..
+        } = snapshot;
+        let put_short =
+            |number: u16, out: &mut Vec<u8>| out.extend_from_slice(&number.to_be_bytes());
         if matches!(self.form, Form::Plain | Form::ClassName) {
             return;
         }
         let is_distorted = alarm.severity != Severity::Invalid && is_distorted(snapshot);
-        let (status, severity) = if is_distorted { (Status::Read, Severity::Invalid) } else { (alarm.status, alarm.severity) };
+        let (status, severity) = if is_distorted {
+            (Status::Read, Severity::Invalid)
+        } else {
+            (alarm.status, alarm.severity)
+        };
         put_short(status as u16, out);
         put_short(severity as u16, out);
         match (self.form, self.native) {
             (Form::Time, _) => {
                 let seconds = u32::try_from(time.0 / 1_000_000_000 - EPOCH_S).unwrap_or_default();
-                [seconds, time.0.rem_euclid(1_000_000_000) as u32].iter().for_each(|part| out.extend_from_slice(&part.to_be_bytes()));
+                [seconds, time.0.rem_euclid(1_000_000_000) as u32]
+                    .iter()
+                    .for_each(|part| out.extend_from_slice(&part.to_be_bytes()));
             }
             (Form::Status, _) | (_, Native::String) => {}
             (_, Native::Enum) => {
-                let states = if meta.is_ca_enum() { &meta.states[..] } else { &[] };
+                let states = if meta.is_ca_enum() {
+                    &meta.states[..]
+                } else {
+                    &[]
+                };
                 put_short(states.len() as u16, out);
-                states.iter().for_each(|state| put_text(state, STATE_BYTES, out));
+                states
+                    .iter()
+                    .for_each(|state| put_text(state, STATE_BYTES, out));
             }
             (form, native) => {
                 if matches!(native, Native::Float | Native::Double) {
@@ -220,10 +313,18 @@ impl Dbr {
                     put_short(0, out);
                 }
                 put_text(&meta.unit, UNIT_BYTES, out);
-                let pair = |limits: Option<Limits>| limits.map_or([0.0; 2], |limits| [limits.max, limits.min]);
-                let control = pair(meta.control).into_iter().filter(|_| form == Form::Control);
+                let pair = |limits: Option<Limits>| {
+                    limits.map_or([0.0; 2], |limits| [limits.max, limits.min])
+                };
+                let control = pair(meta.control)
+                    .into_iter()
+                    .filter(|_| form == Form::Control);
                 let alarms = AlarmLimit::ALL.map(|limit| meta.alarm_limit(limit).0);
-                pair(meta.display).into_iter().chain(alarms).chain(control).for_each(|limit| native.put_number(limit, out));
+                pair(meta.display)
+                    .into_iter()
+                    .chain(alarms)
+                    .chain(control)
+                    .for_each(|limit| native.put_number(limit, out));
             }
         }
     }
@@ -236,10 +337,15 @@ fn is_distorted(Snapshot { meta, data, .. }: &Snapshot) -> bool {
         Data::Scalar(Value::U64(number)) => i128::from(*number),
         _ => return false,
     };
-    if meta.is_ca_enum() { u16::try_from(number).is_err() } else { number.unsigned_abs() > EXACT_MAX.into() }
+    if meta.is_ca_enum() {
+        u16::try_from(number).is_err()
+    } else {
+        number.unsigned_abs() > EXACT_MAX.into()
+    }
 }
 
-/// Formats a number for a STRING: with the PV's precision, or else exactly. Very large and very small numbers get an exponent.
+/// Formats a number for a STRING: with the PV's precision, or else exactly. Very large and very
+/// small numbers get an exponent.
 fn format_number(number: f64, meta: Option<&Meta>) -> String {
     let is_extreme = number != 0.0 && !(1e-3..1e15).contains(&number.abs());
     match meta.map(|meta| (meta.precision as usize, meta.is_exponential || is_extreme)) {
@@ -250,7 +356,8 @@ fn format_number(number: f64, meta: Option<&Meta>) -> String {
     }
 }
 
-/// Appends a field of `size` bytes. A text that leaves no room for the terminator is cut between two characters.
+/// Appends a field of `size` bytes. A text that leaves no room for the terminator is cut between
+/// two characters.
 fn put_text(text: &str, size: usize, out: &mut Vec<u8>) {
     let end = out.len() + size;
     out.extend_from_slice(&text.as_bytes()[..text.floor_char_boundary(size - 1)]);
@@ -267,14 +374,19 @@ pub struct Received<'b> {
 }
 
 impl<'b> Received<'b> {
-    /// Splits a payload. Returns `None` if the type is unknown or the payload is too short for its count.
+    /// Splits a payload. Returns `None` if the type is unknown or the payload is too short for its
+    /// count.
     #[must_use]
     pub fn parse(header: Header, payload: &'b [u8]) -> Option<Self> {
         let dbr = Dbr::from_number(header.data_type)?;
         let (prefix, rest) = payload.split_at_checked(dbr.value_offset())?;
         let length = (header.count as usize).checked_mul(dbr.native.size())?;
         let is_cut_string = dbr.native == Native::String && header.count == 1;
-        Some(Self { dbr, prefix, elements: rest.get(..length).or(is_cut_string.then_some(rest))? })
+        Some(Self {
+            dbr,
+            prefix,
+            elements: rest.get(..length).or(is_cut_string.then_some(rest))?,
+        })
     }
 
     #[must_use]
@@ -283,11 +395,16 @@ impl<'b> Received<'b> {
     }
 
     pub fn values(&self) -> impl Iterator<Item = Value> {
-        self.elements.chunks(self.dbr.native.size()).filter_map(|bytes| self.dbr.native.value(bytes))
+        self.elements
+            .chunks(self.dbr.native.size())
+            .filter_map(|bytes| self.dbr.native.value(bytes))
     }
 
     fn short(&self, at: usize) -> u16 {
-        self.prefix.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u16::from_be_bytes(*bytes))
+        self.prefix
+            .get(at..)
+            .and_then(<[u8]>::first_chunk)
+            .map_or(0, |bytes| u16::from_be_bytes(*bytes))
     }
 
     /// Returns the numbers of the alarm's status and severity.
@@ -299,11 +416,14 @@ impl<'b> Received<'b> {
     /// Returns the time of a value in the form [`Form::Time`], unless the record has none.
     #[must_use]
     pub fn time(&self) -> Option<Timestamp> {
-        let [seconds, nanoseconds] = [4, 8].map(|at| i64::from(self.short(at)) << 16 | i64::from(self.short(at + 2)));
-        (self.dbr.form == Form::Time && seconds > 0).then_some(Timestamp((seconds + EPOCH_S) * 1_000_000_000 + nanoseconds))
+        let [seconds, nanoseconds] =
+            [4, 8].map(|at| i64::from(self.short(at)) << 16 | i64::from(self.short(at + 2)));
+        (self.dbr.form == Form::Time && seconds > 0)
+            .then_some(Timestamp((seconds + EPOCH_S) * 1_000_000_000 + nanoseconds))
     }
 
-    /// Returns the unit, precision, limits and states of a value in the form [`Form::Control`]. Limits that are no range are left out.
+    /// Returns the unit, precision, limits and states of a value in the form [`Form::Control`].
+    /// Limits that are no range are left out.
     #[must_use]
     pub fn properties(&self) -> Meta {
         let native = self.dbr.native;
@@ -311,14 +431,40 @@ impl<'b> Received<'b> {
             return Meta::default();
         }
         if native == Native::Enum {
-            let states = self.prefix[6..].chunks(STATE_BYTES).take(usize::from(self.short(4)).min(CA_STATES_MAX));
-            return Meta { states: states.map(text).collect(), ..Meta::default() };
+            let states = self.prefix[6..]
+                .chunks(STATE_BYTES)
+                .take(usize::from(self.short(4)).min(CA_STATES_MAX));
+            return Meta {
+                states: states.map(text).collect(),
+                ..Meta::default()
+            };
         }
         let has_precision = matches!(native, Native::Float | Native::Double);
         let (unit, limits) = self.prefix[if has_precision { 8 } else { 4 }..].split_at(UNIT_BYTES);
-        let limit = |index: usize| native.value(&limits[index * native.size()..])?.as_f64().filter(|limit| limit.is_finite());
-        let range = |index| Some(Limits { max: limit(index)?, min: limit(index + 1)? }).filter(|limits| limits.min < limits.max);
-        let precision = if has_precision { self.short(4).into() } else { 0 };
-        Meta { unit: text(unit), precision, display: range(0), control: range(6), ..Meta::default() }
+        let limit = |index: usize| {
+            native
+                .value(&limits[index * native.size()..])?
+                .as_f64()
+                .filter(|limit| limit.is_finite())
+        };
+        let range = |index| {
+            Some(Limits {
+                max: limit(index)?,
+                min: limit(index + 1)?,
+            })
+            .filter(|limits| limits.min < limits.max)
+        };
+        let precision = if has_precision {
+            self.short(4).into()
+        } else {
+            0
+        };
+        Meta {
+            unit: text(unit),
+            precision,
+            display: range(0),
+            control: range(6),
+            ..Meta::default()
+        }
     }
 }

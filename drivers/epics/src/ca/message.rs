@@ -1,4 +1,5 @@
-//! The framing of Channel Access: a header of 16 or 24 bytes, and a payload that is padded to a multiple of 8. Numbers are big-endian.
+//! The framing of Channel Access: a header of 16 or 24 bytes, and a payload that is padded to a
+//! multiple of 8. Numbers are big-endian.
 
 use crate::session::Malformed;
 
@@ -73,13 +74,22 @@ impl Header {
     /// Creates a header without a type and a count.
     #[must_use]
     pub const fn new(command: u16, first: u32, second: u32) -> Self {
-        Self { command, data_type: 0, count: 0, first, second }
+        Self {
+            command,
+            data_type: 0,
+            count: 0,
+            first,
+            second,
+        }
     }
 
     /// Creates the message with which each side starts.
     #[must_use]
     pub const fn version() -> Self {
-        Self { count: MINOR_VERSION as u32, ..Self::new(command::VERSION, 0, 0) }
+        Self {
+            count: MINOR_VERSION as u32,
+            ..Self::new(command::VERSION, 0, 0)
+        }
     }
 
     /// Appends a message without a payload.
@@ -89,31 +99,61 @@ impl Header {
 
     /// Appends a message whose payload is a text with its terminator.
     pub fn put_text(self, text: &str, out: &mut Vec<u8>) {
-        self.put_with(text.len() + 1, out, |out| out.extend_from_slice(text.as_bytes()));
+        self.put_with(text.len() + 1, out, |out| {
+            out.extend_from_slice(text.as_bytes())
+        });
     }
 
-    /// Appends a message with a payload of `length` bytes. `payload` appends its start, and the rest is filled with zeros.
+    /// Appends a message with a payload of `length` bytes. `payload` appends its start, and the
+    /// rest is filled with zeros.
     pub fn put_with(self, length: usize, out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
         let padded = length.next_multiple_of(8);
-        let short = u16::try_from(padded).ok().zip(u16::try_from(self.count).ok().filter(|count| *count != EXTENDED));
+        let short = u16::try_from(padded).ok().zip(
+            u16::try_from(self.count)
+                .ok()
+                .filter(|count| *count != EXTENDED),
+        );
         let (size, count) = short.unwrap_or((EXTENDED, 0));
-        [self.command, size, self.data_type, count].iter().for_each(|field| out.extend_from_slice(&field.to_be_bytes()));
-        let words = [self.first, self.second, u32::try_from(padded).unwrap_or(u32::MAX), self.count];
-        words[..if short.is_some() { 2 } else { 4 }].iter().for_each(|field| out.extend_from_slice(&field.to_be_bytes()));
+        [self.command, size, self.data_type, count]
+            .iter()
+            .for_each(|field| out.extend_from_slice(&field.to_be_bytes()));
+        let words = [
+            self.first,
+            self.second,
+            u32::try_from(padded).unwrap_or(u32::MAX),
+            self.count,
+        ];
+        words[..if short.is_some() { 2 } else { 4 }]
+            .iter()
+            .for_each(|field| out.extend_from_slice(&field.to_be_bytes()));
         let end = out.len() + padded;
         payload(out);
         out.resize(end, 0);
     }
 
-    /// Parses a header. Also returns its own length and that of its payload. Returns `None` if it is incomplete.
+    /// Parses a header. Also returns its own length and that of its payload. Returns `None` if it
+    /// is incomplete.
     #[must_use]
     pub fn parse(bytes: &[u8]) -> Option<(Self, usize, usize)> {
         let fixed: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
         let short = |at: usize| u16::from_be_bytes([fixed[at], fixed[at + 1]]);
         let long = |at: usize| Some(u32::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
-        let (length, size, count) =
-            if short(2) == EXTENDED { (HEADER_BYTES + 8, long(16)?, long(20)?) } else { (HEADER_BYTES, short(2).into(), short(6).into()) };
-        Some((Self { command: short(0), data_type: short(4), count, first: long(8)?, second: long(12)? }, length, size as usize))
+        let (length, size, count) = if short(2) == EXTENDED {
+            (HEADER_BYTES + 8, long(16)?, long(20)?)
+        } else {
+            (HEADER_BYTES, short(2).into(), short(6).into())
+        };
+        Some((
+            Self {
+                command: short(0),
+                data_type: short(4),
+                count,
+                first: long(8)?,
+                second: long(12)?,
+            },
+            length,
+            size as usize,
+        ))
     }
 }
 
@@ -132,11 +172,17 @@ impl<'b> Message<'b> {
     /// # Errors
     /// Fails as soon as the header announces more than `payload_max` bytes.
     pub fn parse(bytes: &'b [u8], payload_max: usize) -> Result<Option<Self>, Malformed> {
-        let Some((header, start, size)) = Header::parse(bytes) else { return Ok(None) };
+        let Some((header, start, size)) = Header::parse(bytes) else {
+            return Ok(None);
+        };
         if size > payload_max {
             return Err(Malformed("a message is too large"));
         }
-        Ok(bytes.get(start..start + size).map(|payload| Self { header, payload, length: start + size }))
+        Ok(bytes.get(start..start + size).map(|payload| Self {
+            header,
+            payload,
+            length: start + size,
+        }))
     }
 
     /// Iterates over the complete messages of a datagram.
@@ -148,7 +194,8 @@ impl<'b> Message<'b> {
         })
     }
 
-    /// Returns the request and the text of an ERROR message. The header of a large request may lack its extension.
+    /// Returns the request and the text of an ERROR message. The header of a large request may lack
+    /// its extension.
     #[must_use]
     pub fn error(&self) -> Option<(Header, String)> {
         let (request, length, _) = Header::parse(self.payload)?;
@@ -156,9 +203,13 @@ impl<'b> Message<'b> {
     }
 }
 
-/// Decodes a text that ends at its terminator or with its field. EPICS defines no encoding, and older IOCs use Latin-1 for `°` and `µ`.
+/// Decodes a text that ends at its terminator or with its field. EPICS defines no encoding, and
+/// older IOCs use Latin-1 for `°` and `µ`.
 #[must_use]
 pub fn text(field: &[u8]) -> String {
     let bytes = field.split(|byte| *byte == 0).next().unwrap_or_default();
-    std::str::from_utf8(bytes).map_or_else(|_| bytes.iter().copied().map(char::from).collect(), str::to_owned)
+    std::str::from_utf8(bytes).map_or_else(
+        |_| bytes.iter().copied().map(char::from).collect(),
+        str::to_owned,
+    )
 }

@@ -1,11 +1,16 @@
 //! The server's side of one Channel Access connection.
 
 use super::dbr::{Dbr, Form, Native, Received};
-use super::message::{HEADER_BYTES, Header, MAY_READ, MAY_WRITE, Message, command, mask, status, text};
+use super::message::{
+    HEADER_BYTES, Header, MAY_READ, MAY_WRITE, Message, command, mask, status, text,
+};
 use super::{OWN_SITE, search};
 use crate::meta::Kind;
 use crate::pv::Pv;
-use crate::session::{Backend, CHANNELS_MAX, Channel, Channels, Malformed, Put, REQUEST_BYTES_MAX, Requests, Rights, Session, Ticket};
+use crate::session::{
+    Backend, CHANNELS_MAX, Channel, Channels, Malformed, Put, REQUEST_BYTES_MAX, Requests, Rights,
+    Session, Ticket,
+};
 use labkeeper_model::Value;
 use std::sync::Arc;
 
@@ -41,45 +46,97 @@ pub struct CaSession {
 impl CaSession {
     #[must_use]
     pub fn new(port: u16) -> Self {
-        Self { port, channels: Channels::default(), monitors: Requests::default(), are_events_off: false }
+        Self {
+            port,
+            channels: Channels::default(),
+            monitors: Requests::default(),
+            are_events_off: false,
+        }
     }
 
-    fn create_channel(&mut self, client_id: u32, name: &str, backend: &mut dyn Backend, out: &mut Vec<u8>) {
+    fn create_channel(
+        &mut self,
+        client_id: u32,
+        name: &str,
+        backend: &mut dyn Backend,
+        out: &mut Vec<u8>,
+    ) {
         let Some((id, channel)) = self.channels.open(client_id, name, backend) else {
             return Header::new(command::CREATE_CHANNEL_FAILED, client_id, 0).put(out);
         };
         put_rights(channel, out);
         let (native, count) = Native::of(&channel.pv.snapshot().meta);
-        Header { data_type: native as u16, count, ..Header::new(command::CREATE_CHANNEL, client_id, id) }.put(out);
+        Header {
+            data_type: native as u16,
+            count,
+            ..Header::new(command::CREATE_CHANNEL, client_id, id)
+        }
+        .put(out);
     }
 
     /// Returns the PV and the type that a request names.
     fn target(&self, request: Header) -> Result<(Arc<Pv>, Dbr), Refusal> {
-        let channel = self.channels.entries.get(&request.first).ok_or((status::BAD_CHANNEL, "the channel is not connected"))?;
+        let channel = self
+            .channels
+            .entries
+            .get(&request.first)
+            .ok_or((status::BAD_CHANNEL, "the channel is not connected"))?;
         // libca aborts its program at ECA_BADTYPE. These two statuses are only warnings.
-        let failed =
-            if matches!(request.command, command::WRITE | command::WRITE_NOTIFY) { status::PUT_FAILED } else { status::GET_FAILED };
-        let dbr = Dbr::from_number(request.data_type).ok_or((failed, "only the DBR types 0 to 34, 37 and 38 are served"))?;
+        let failed = if matches!(request.command, command::WRITE | command::WRITE_NOTIFY) {
+            status::PUT_FAILED
+        } else {
+            status::GET_FAILED
+        };
+        let dbr = Dbr::from_number(request.data_type)
+            .ok_or((failed, "only the DBR types 0 to 34, 37 and 38 are served"))?;
         if request.count > Native::of(&channel.pv.snapshot().meta).1 {
             return Err((status::BAD_COUNT, "the PV has fewer elements"));
         }
         Ok((Arc::clone(&channel.pv), dbr))
     }
 
-    fn read(&self, request: Header, backend: &mut dyn Backend, out: &mut Vec<u8>) -> Result<(), Refusal> {
+    fn read(
+        &self,
+        request: Header,
+        backend: &mut dyn Backend,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Refusal> {
         let (pv, dbr) = self.target(request)?;
         backend.refresh(&pv);
-        let response = dbr.put_response(Header { first: status::NORMAL, ..request }, &pv.snapshot(), out);
+        let response = dbr.put_response(
+            Header {
+                first: status::NORMAL,
+                ..request
+            },
+            &pv.snapshot(),
+            out,
+        );
         response.map_err(|status| (status, "the value cannot be sent in this type"))
     }
 
     fn add_monitor(&mut self, request: Message<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
         let (pv, dbr) = self.target(request.header)?;
-        let mask = request.payload.get(MASK_OFFSET..).and_then(<[u8]>::first_chunk).map(|bytes| u16::from_be_bytes(*bytes));
-        let mask =
-            mask.filter(|_| self.monitors.entries.len() < CHANNELS_MAX).ok_or((status::ADD_FAILED, "no mask, or too many monitors"))?;
-        let Header { count, first, second, .. } = request.header;
-        let mut monitor = Monitor { pv, dbr, count, mask, seen: 0 };
+        let mask = request
+            .payload
+            .get(MASK_OFFSET..)
+            .and_then(<[u8]>::first_chunk)
+            .map(|bytes| u16::from_be_bytes(*bytes));
+        let mask = mask
+            .filter(|_| self.monitors.entries.len() < CHANNELS_MAX)
+            .ok_or((status::ADD_FAILED, "no mask, or too many monitors"))?;
+        let Header {
+            count,
+            first,
+            second,
+            ..
+        } = request.header;
+        let mut monitor = Monitor {
+            pv,
+            dbr,
+            count,
+            mask,
+            seen: 0,
+        };
         if !self.are_events_off {
             monitor.post(second, out);
         }
@@ -88,48 +145,109 @@ impl CaSession {
     }
 
     fn write(&self, request: Message<'_>, backend: &mut dyn Backend) -> Result<(), Refusal> {
-        let Header { command, data_type, count, first, second } = request.header;
+        let Header {
+            command,
+            data_type,
+            count,
+            first,
+            second,
+        } = request.header;
         let (pv, dbr) = self.target(request.header)?;
-        let received = Received::parse(request.header, request.payload).filter(|_| dbr.form == Form::Plain);
-        let received = received.ok_or((status::PUT_FAILED, "a put takes a value of a plain type"))?;
+        let received =
+            Received::parse(request.header, request.payload).filter(|_| dbr.form == Form::Plain);
+        let received =
+            received.ok_or((status::PUT_FAILED, "a put takes a value of a plain type"))?;
         let value = match pv.snapshot().meta.kind {
             Kind::LongText(_) if dbr.native == Native::Char => Value::Text(text(received.elements)),
-            _ => received.values().next().filter(|_| count == 1).ok_or((status::BAD_COUNT, "a put takes one value"))?,
+            _ => received
+                .values()
+                .next()
+                .filter(|_| count == 1)
+                .ok_or((status::BAD_COUNT, "a put takes one value"))?,
         };
-        let ticket = Ticket { channel: first, request: second, echo: [command, data_type, count as u16] };
-        backend.put(Put { ticket, pv, value, waits: command == command::WRITE_NOTIFY });
+        let ticket = Ticket {
+            channel: first,
+            request: second,
+            echo: [command, data_type, count as u16],
+        };
+        backend.put(Put {
+            ticket,
+            pv,
+            value,
+            waits: command == command::WRITE_NOTIFY,
+        });
         Ok(())
     }
 
     fn refuse(&self, request: Header, status: u32, reason: &str, out: &mut Vec<u8>) {
         if request.command == command::WRITE_NOTIFY {
-            return Header { first: status, ..request }.put(out);
+            return Header {
+                first: status,
+                ..request
+            }
+            .put(out);
         }
-        let client_id = self.channels.entries.get(&request.first).map_or(u32::MAX, |channel| channel.client_id);
+        let client_id = self
+            .channels
+            .entries
+            .get(&request.first)
+            .map_or(u32::MAX, |channel| channel.client_id);
         let reason = &reason[..reason.floor_char_boundary(ERROR_BYTES_MAX)];
-        Header::new(command::ERROR, client_id, status).put_with(HEADER_BYTES + reason.len() + 1, out, |out| {
-            Header { count: request.count.min(0xFFFE), ..request }.put(out);
-            out.extend_from_slice(reason.as_bytes());
-        });
+        Header::new(command::ERROR, client_id, status).put_with(
+            HEADER_BYTES + reason.len() + 1,
+            out,
+            |out| {
+                Header {
+                    count: request.count.min(0xFFFE),
+                    ..request
+                }
+                .put(out);
+                out.extend_from_slice(reason.as_bytes());
+            },
+        );
     }
 }
 
 impl Monitor {
     fn post(&mut self, id: u32, out: &mut Vec<u8>) {
         let is_first = self.seen == 0;
-        let Some((changes, snapshot)) = self.pv.changes_since(&mut self.seen) else { return };
-        let events = [(changes.value, mask::VALUE | mask::ARCHIVE), (changes.alarm, mask::ALARM), (changes.properties, mask::PROPERTY)];
-        if is_first || events.iter().any(|(has_happened, bits)| *has_happened && self.mask & bits != 0) {
-            let header = Header { data_type: self.dbr.number(), count: self.count, ..Header::new(command::EVENT_ADD, status::NORMAL, id) };
+        let Some((changes, snapshot)) = self.pv.changes_since(&mut self.seen) else {
+            return;
+        };
+        let events = [
+            (changes.value, mask::VALUE | mask::ARCHIVE),
+            (changes.alarm, mask::ALARM),
+            (changes.properties, mask::PROPERTY),
+        ];
+        if is_first
+            || events
+                .iter()
+                .any(|(has_happened, bits)| *has_happened && self.mask & bits != 0)
+        {
+            let header = Header {
+                data_type: self.dbr.number(),
+                count: self.count,
+                ..Header::new(command::EVENT_ADD, status::NORMAL, id)
+            };
             if let Err(status) = self.dbr.put_response(header, &snapshot, out) {
-                self.dbr.put_failure(Header { first: status, ..header }, out);
+                self.dbr.put_failure(
+                    Header {
+                        first: status,
+                        ..header
+                    },
+                    out,
+                );
             }
         }
     }
 }
 
 fn put_rights(channel: &Channel, out: &mut Vec<u8>) {
-    let bits = if channel.rights == Rights::Write { MAY_READ | MAY_WRITE } else { MAY_READ };
+    let bits = if channel.rights == Rights::Write {
+        MAY_READ | MAY_WRITE
+    } else {
+        MAY_READ
+    };
     Header::new(command::ACCESS_RIGHTS, channel.client_id, bits).put(out);
 }
 
@@ -138,8 +256,15 @@ impl Session for CaSession {
         Header::version().put(out);
     }
 
-    fn receive(&mut self, input: &[u8], backend: &mut dyn Backend, out: &mut Vec<u8>) -> Result<usize, Malformed> {
-        let Some(message) = Message::parse(input, REQUEST_BYTES_MAX)? else { return Ok(0) };
+    fn receive(
+        &mut self,
+        input: &[u8],
+        backend: &mut dyn Backend,
+        out: &mut Vec<u8>,
+    ) -> Result<usize, Malformed> {
+        let Some(message) = Message::parse(input, REQUEST_BYTES_MAX)? else {
+            return Ok(0);
+        };
         let header = message.header;
         let mut outcome = Ok(());
         match header.command {
@@ -151,9 +276,13 @@ impl Session for CaSession {
                 return Err(Malformed("the client is a driver of this site"));
             }
             command::HOST_NAME => {}
-            command::SEARCH if backend.answers(&text(message.payload)) => search::reply_header(header, self.port).put(out),
+            command::SEARCH if backend.answers(&text(message.payload)) => {
+                search::reply_header(header, self.port).put(out)
+            }
             command::SEARCH => {}
-            command::CREATE_CHANNEL => self.create_channel(header.first, &text(message.payload), backend, out),
+            command::CREATE_CHANNEL => {
+                self.create_channel(header.first, &text(message.payload), backend, out)
+            }
             command::CLEAR_CHANNEL => {
                 self.monitors.remove_channel(header.first);
                 if self.channels.entries.remove(&header.first).is_some() {
@@ -163,8 +292,17 @@ impl Session for CaSession {
             command::READ_NOTIFY => outcome = self.read(header, backend, out),
             command::EVENT_ADD => outcome = self.add_monitor(message, out),
             command::EVENT_CANCEL => {
-                if self.monitors.entries.remove(&(header.first, header.second)).is_some() {
-                    Header { command: command::EVENT_ADD, ..header }.put(out);
+                if self
+                    .monitors
+                    .entries
+                    .remove(&(header.first, header.second))
+                    .is_some()
+                {
+                    Header {
+                        command: command::EVENT_ADD,
+                        ..header
+                    }
+                    .put(out);
                 }
             }
             command::EVENTS_OFF => self.are_events_off = true,
@@ -182,7 +320,10 @@ impl Session for CaSession {
     }
 
     fn post(&mut self, out: &mut Vec<u8>) -> bool {
-        self.are_events_off || self.monitors.post_each(out, |id, monitor, out| monitor.post(id, out))
+        self.are_events_off
+            || self
+                .monitors
+                .post_each(out, |id, monitor, out| monitor.post(id, out))
     }
 
     fn review(&mut self, backend: &mut dyn Backend, out: &mut Vec<u8>) {
@@ -199,12 +340,26 @@ impl Session for CaSession {
     }
 
     fn complete(&mut self, ticket: Ticket, outcome: Result<(), String>, out: &mut Vec<u8>) {
-        let Ticket { channel, request, echo: [command, data_type, count] } = ticket;
-        let request = Header { command, data_type, count: count.into(), first: channel, second: request };
+        let Ticket {
+            channel,
+            request,
+            echo: [command, data_type, count],
+        } = ticket;
+        let request = Header {
+            command,
+            data_type,
+            count: count.into(),
+            first: channel,
+            second: request,
+        };
         match outcome {
             _ if !self.channels.entries.contains_key(&channel) => {}
             Ok(()) if command == command::WRITE => {}
-            Ok(()) => Header { first: status::NORMAL, ..request }.put(out),
+            Ok(()) => Header {
+                first: status::NORMAL,
+                ..request
+            }
+            .put(out),
             Err(reason) => self.refuse(request, status::PUT_FAILED, &reason, out),
         }
     }

@@ -1,7 +1,8 @@
-//! PVAccess, protocol version 2: <https://docs.epics-controls.org/en/latest/pv-access/protocol.html>.
+//! PVAccess, protocol version 2:
+//! <https://docs.epics-controls.org/en/latest/pv-access/protocol.html>.
 //!
-//! The server sends little-endian messages, and accepts both byte orders. It serves get, put and monitor of the normative types NTScalar,
-//! NTScalarArray and NTEnum.
+//! The server sends little-endian messages, and accepts both byte orders. It serves get, put and
+//! monitor of the normative types NTScalar, NTScalarArray and NTEnum.
 
 mod normative;
 mod request;

@@ -4,13 +4,19 @@ use super::Guid;
 use super::wire::{Message, NULL, Reader, command, put_message, put_text, put_u32};
 use crate::session::{Backend, Malformed};
 
-/// In a search, this flag asks for a response even if no name is found. `pvlist` finds servers in this way.
+/// In a search, this flag asks for a response even if no name is found. `pvlist` finds servers in
+/// this way.
 const RESPONSE_REQUIRED: u8 = 1;
 const PROTOCOL: &str = "tcp";
 
-/// Returns the responses to a datagram of searches, each with the client's port. They go only to the sender's own address, whichever
-/// address the search names. `port` is the server's TCP port.
-pub fn answer(mut datagram: &[u8], guid: Guid, port: u16, backend: &mut dyn Backend) -> Vec<(u16, Vec<u8>)> {
+/// Returns the responses to a datagram of searches, each with the client's port. They go only to
+/// the sender's own address, whichever address the search names. `port` is the server's TCP port.
+pub fn answer(
+    mut datagram: &[u8],
+    guid: Guid,
+    port: u16,
+    backend: &mut dyn Backend,
+) -> Vec<(u16, Vec<u8>)> {
     let mut responses = vec![];
     while let Ok(Some(message)) = Message::parse(datagram) {
         datagram = &datagram[message.length..];
@@ -25,7 +31,8 @@ pub fn answer(mut datagram: &[u8], guid: Guid, port: u16, backend: &mut dyn Back
     responses
 }
 
-/// Appends the response to one search, if there is one. Returns the port at which the client expects it.
+/// Appends the response to one search, if there is one. Returns the port at which the client
+/// expects it.
 pub(super) fn respond(
     mut search: Reader<'_>,
     guid: Guid,
@@ -59,14 +66,16 @@ pub(super) fn respond(
     Ok(client_port)
 }
 
-/// Appends the server's address, port and protocol. The address ::ffff:0.0.0.0 stands for the sender's.
+/// Appends the server's address, port and protocol. The address ::ffff:0.0.0.0 stands for the
+/// sender's.
 fn put_server(port: u16, out: &mut Vec<u8>) {
     out.extend_from_slice(&std::net::Ipv4Addr::UNSPECIFIED.to_ipv6_mapped().octets());
     out.extend_from_slice(&port.to_le_bytes());
     put_text(PROTOCOL, out);
 }
 
-/// Returns a beacon. `number` counts the beacons. Clients search again when `changes` differs from that of the last beacon.
+/// Returns a beacon. `number` counts the beacons. Clients search again when `changes` differs from
+/// that of the last beacon.
 #[must_use]
 pub fn beacon(guid: Guid, port: u16, number: u32, changes: u16) -> Vec<u8> {
     let mut out = vec![];

@@ -6,10 +6,16 @@
 
 use super::normative::{Selection, put_fields, put_type, read_put};
 use super::request::TypeCache;
-use super::wire::{Message, NULL, Reader, command, control, put_bits, put_control, put_message, put_status, put_texts, put_u32};
+use super::wire::{
+    Message, NULL, Reader, command, control, put_bits, put_control, put_message, put_status,
+    put_texts, put_u32,
+};
 use super::{Guid, search};
 use crate::pv::{Changes, Pv};
-use crate::session::{Backend, CHANNELS_MAX, Channels, Malformed, Put, REQUEST_BYTES_MAX, Requests, Rights, Session, Ticket};
+use crate::session::{
+    Backend, CHANNELS_MAX, Channels, Malformed, Put, REQUEST_BYTES_MAX, Requests, Rights, Session,
+    Ticket,
+};
 use labkeeper_model::Value;
 use std::sync::Arc;
 
@@ -57,10 +63,23 @@ pub struct PvaSession {
 impl PvaSession {
     #[must_use]
     pub fn new(guid: Guid, port: u16) -> Self {
-        Self { guid, port, types: TypeCache::default(), channels: Channels::default(), operations: Requests::default(), segments: vec![] }
+        Self {
+            guid,
+            port,
+            types: TypeCache::default(),
+            channels: Channels::default(),
+            operations: Requests::default(),
+            segments: vec![],
+        }
     }
 
-    fn handle(&mut self, command: u8, mut request: Reader<'_>, backend: &mut dyn Backend, out: &mut Vec<u8>) -> Result<(), Malformed> {
+    fn handle(
+        &mut self,
+        command: u8,
+        mut request: Reader<'_>,
+        backend: &mut dyn Backend,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Malformed> {
         match command {
             command::VALIDATION => {
                 // The client's buffer size, cache size and priority.
@@ -74,21 +93,40 @@ impl PvaSession {
                 put_message(command::VALIDATED, out, |out| out.push(NULL));
             }
             command::ECHO => put_message(command, out, |out| out.extend_from_slice(request.bytes)),
-            command::SEARCH => drop(search::respond(request, self.guid, self.port, backend, out)?),
+            command::SEARCH => drop(search::respond(
+                request, self.guid, self.port, backend, out,
+            )?),
             command::CREATE_CHANNEL => {
                 for _ in 0..request.u16()? {
                     let client_id = request.u32()?;
-                    let id = self.channels.open(client_id, request.text()?, backend).map(|(id, _)| id);
+                    let id = self
+                        .channels
+                        .open(client_id, request.text()?, backend)
+                        .map(|(id, _)| id);
                     put_message(command, out, |out| {
-                        [client_id, id.unwrap_or(u32::MAX)].into_iter().for_each(|id| put_u32(id, out));
-                        put_status(id.map(drop).ok_or("this node does not serve the PV to this client"), out);
+                        [client_id, id.unwrap_or(u32::MAX)]
+                            .into_iter()
+                            .for_each(|id| put_u32(id, out));
+                        put_status(
+                            id.map(drop)
+                                .ok_or("this node does not serve the PV to this client"),
+                            out,
+                        );
                     });
                 }
             }
             command::DESTROY_CHANNEL => self.destroy_channel(request.u32()?, out),
-            command::DESTROY_REQUEST => drop(self.operations.entries.remove(&(request.u32()?, request.u32()?))),
+            command::DESTROY_REQUEST => drop(
+                self.operations
+                    .entries
+                    .remove(&(request.u32()?, request.u32()?)),
+            ),
             command::CANCEL_REQUEST => {
-                if let Some(operation) = self.operations.entries.get_mut(&(request.u32()?, request.u32()?)) {
+                if let Some(operation) = self
+                    .operations
+                    .entries
+                    .get_mut(&(request.u32()?, request.u32()?))
+                {
                     operation.is_running = false;
                 }
             }
@@ -100,9 +138,19 @@ impl PvaSession {
                     channel.inspect(|channel| put_type(&channel.pv.snapshot().meta, out));
                 });
             }
-            command::GET | command::PUT | command::MONITOR | command::PUT_GET | command::ARRAY | command::PROCESS | command::RPC => {
+            command::GET
+            | command::PUT
+            | command::MONITOR
+            | command::PUT_GET
+            | command::ARRAY
+            | command::PROCESS
+            | command::RPC => {
                 let (key, subcommand) = ((request.u32()?, request.u32()?), request.u8()?);
-                let response = Response { command, id: key.1, subcommand };
+                let response = Response {
+                    command,
+                    id: key.1,
+                    subcommand,
+                };
                 if subcommand & INIT == 0 {
                     self.execute(key, response, request, backend, out)?;
                 } else {
@@ -118,26 +166,59 @@ impl PvaSession {
     fn destroy_channel(&mut self, id: u32, out: &mut Vec<u8>) {
         self.operations.remove_channel(id);
         if let Some(channel) = self.channels.entries.remove(&id) {
-            put_message(command::DESTROY_CHANNEL, out, |out| [id, channel.client_id].into_iter().for_each(|id| put_u32(id, out)));
+            put_message(command::DESTROY_CHANNEL, out, |out| {
+                [id, channel.client_id]
+                    .into_iter()
+                    .for_each(|id| put_u32(id, out))
+            });
         }
     }
 
-    fn init(&mut self, key: (u32, u32), response: Response, mut request: Reader<'_>, out: &mut Vec<u8>) -> Result<(), Malformed> {
-        let Response { command, subcommand, .. } = response;
-        let response = Response { subcommand: INIT, ..response };
+    fn init(
+        &mut self,
+        key: (u32, u32),
+        response: Response,
+        mut request: Reader<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Malformed> {
+        let Response {
+            command,
+            subcommand,
+            ..
+        } = response;
+        let response = Response {
+            subcommand: INIT,
+            ..response
+        };
         let options = self.types.read(&mut request)?;
-        let window = (command == command::MONITOR && subcommand & ACKNOWLEDGE != 0).then(|| request.u32()).transpose()?;
+        let window = (command == command::MONITOR && subcommand & ACKNOWLEDGE != 0)
+            .then(|| request.u32())
+            .transpose()?;
         let refusal = match (self.channels.entries.get(&key.0), Selection::of(&options)) {
-            _ if ![command::GET, command::PUT, command::MONITOR].contains(&command) => "only get, put and monitor are served",
-            _ if self.operations.entries.len() >= CHANNELS_MAX => "the connection has too many open operations",
+            _ if ![command::GET, command::PUT, command::MONITOR].contains(&command) => {
+                "only get, put and monitor are served"
+            }
+            _ if self.operations.entries.len() >= CHANNELS_MAX => {
+                "the connection has too many open operations"
+            }
             (None, _) => "the channel is not connected",
             (_, None) => "the PV has none of the requested fields",
             (Some(channel), Some(selection)) => {
                 let (pv, waits) = (Arc::clone(&channel.pv), options.is_set("block"));
                 response.put(Ok(()), out, |out| put_type(&pv.snapshot().meta, out));
-                self.operations
-                    .entries
-                    .insert(key, Operation { command, pv, selection, waits, is_running: false, puts: 0, window, seen: 0 });
+                self.operations.entries.insert(
+                    key,
+                    Operation {
+                        command,
+                        pv,
+                        selection,
+                        waits,
+                        is_running: false,
+                        puts: 0,
+                        window,
+                        seen: 0,
+                    },
+                );
                 return Ok(());
             }
         };
@@ -153,24 +234,58 @@ impl PvaSession {
         backend: &mut dyn Backend,
         out: &mut Vec<u8>,
     ) -> Result<(), Malformed> {
-        let Response { command, id, subcommand } = response;
-        // The channel may have been disconnected while the request was on its way. The client has been told of that.
-        let Some(operation) = self.operations.entries.get_mut(&key).filter(|operation| operation.command == command) else { return Ok(()) };
+        let Response {
+            command,
+            id,
+            subcommand,
+        } = response;
+        // The channel may have been disconnected while the request was on its way. The client has
+        // been told of that.
+        let Some(operation) = self
+            .operations
+            .entries
+            .get_mut(&key)
+            .filter(|operation| operation.command == command)
+        else {
+            return Ok(());
+        };
         if command == command::MONITOR {
             operation.steer_monitor(subcommand, &mut request)?;
             operation.post(id, out);
         } else if command == command::GET || subcommand & GET != 0 {
             backend.refresh(&operation.pv);
-            response.put(Ok(()), out, |out| put_fields(&operation.pv.snapshot(), operation.selection, Changes::ALL, out));
+            response.put(Ok(()), out, |out| {
+                put_fields(
+                    &operation.pv.snapshot(),
+                    operation.selection,
+                    Changes::ALL,
+                    out,
+                )
+            });
         } else if operation.is_running {
-            return Err(Malformed("a put was sent before the previous one of its operation had completed"));
+            return Err(Malformed(
+                "a put was sent before the previous one of its operation had completed",
+            ));
         } else if let Some(value) = read_put(&operation.pv.snapshot().meta, &mut request)? {
             (operation.is_running, operation.puts) = (true, operation.puts.wrapping_add(1));
-            let ticket = Ticket { channel: key.0, request: id, echo: [subcommand.into(), operation.puts, 0] };
-            backend.put(Put { ticket, pv: Arc::clone(&operation.pv), value, waits: operation.waits });
+            let ticket = Ticket {
+                channel: key.0,
+                request: id,
+                echo: [subcommand.into(), operation.puts, 0],
+            };
+            backend.put(Put {
+                ticket,
+                pv: Arc::clone(&operation.pv),
+                value,
+                waits: operation.waits,
+            });
             return Ok(());
         } else {
-            response.put(Err("a put must set the scalar `value`, or `value.index`"), out, |_| {});
+            response.put(
+                Err("a put must set the scalar `value`, or `value.index`"),
+                out,
+                |_| {},
+            );
         }
         if subcommand & DESTROY != 0 {
             self.operations.entries.remove(&key);
@@ -214,7 +329,11 @@ impl Operation {
         if self.command != command::MONITOR || !self.is_running || self.window == Some(0) {
             return;
         }
-        let Some((changes, snapshot)) = self.pv.changes_since(&mut self.seen).filter(|(changes, _)| self.selection.shows(*changes)) else {
+        let Some((changes, snapshot)) = self
+            .pv
+            .changes_since(&mut self.seen)
+            .filter(|(changes, _)| self.selection.shows(*changes))
+        else {
             return;
         };
         self.window = self.window.map(|window| window - 1);
@@ -238,8 +357,22 @@ impl Session for PvaSession {
         });
     }
 
-    fn receive(&mut self, input: &[u8], backend: &mut dyn Backend, out: &mut Vec<u8>) -> Result<usize, Malformed> {
-        let Some(Message { command, control, is_continued, payload, length }) = Message::parse(input)? else { return Ok(0) };
+    fn receive(
+        &mut self,
+        input: &[u8],
+        backend: &mut dyn Backend,
+        out: &mut Vec<u8>,
+    ) -> Result<usize, Malformed> {
+        let Some(Message {
+            command,
+            control,
+            is_continued,
+            payload,
+            length,
+        }) = Message::parse(input)?
+        else {
+            return Ok(0);
+        };
         if let Some(number) = control {
             if command == control::ECHO_REQUEST {
                 put_control(control::ECHO_RESPONSE, number, out);
@@ -252,30 +385,64 @@ impl Session for PvaSession {
             self.segments.extend_from_slice(payload.bytes);
             if !is_continued {
                 let bytes = std::mem::take(&mut self.segments);
-                self.handle(command, Reader { bytes: &bytes, ..payload }, backend, out)?;
+                self.handle(
+                    command,
+                    Reader {
+                        bytes: &bytes,
+                        ..payload
+                    },
+                    backend,
+                    out,
+                )?;
             }
         }
         Ok(length)
     }
 
     fn post(&mut self, out: &mut Vec<u8>) -> bool {
-        self.operations.post_each(out, |id, operation, out| operation.post(id, out))
+        self.operations
+            .post_each(out, |id, operation, out| operation.post(id, out))
     }
 
     fn review(&mut self, backend: &mut dyn Backend, out: &mut Vec<u8>) {
-        let ended = self.channels.entries.iter().filter(|(_, channel)| channel.current_rights(backend) == Rights::None);
+        let ended = self
+            .channels
+            .entries
+            .iter()
+            .filter(|(_, channel)| channel.current_rights(backend) == Rights::None);
         for id in ended.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.destroy_channel(id, out);
         }
     }
 
     fn complete(&mut self, ticket: Ticket, outcome: Result<(), String>, out: &mut Vec<u8>) {
-        let Ticket { channel, request, echo: [subcommand, number, _] } = ticket;
-        let is_awaited = |operation: &&mut Operation| operation.command == command::PUT && operation.is_running && operation.puts == number;
-        let Some(operation) = self.operations.entries.get_mut(&(channel, request)).filter(is_awaited) else { return };
+        let Ticket {
+            channel,
+            request,
+            echo: [subcommand, number, _],
+        } = ticket;
+        let is_awaited = |operation: &&mut Operation| {
+            operation.command == command::PUT && operation.is_running && operation.puts == number
+        };
+        let Some(operation) = self
+            .operations
+            .entries
+            .get_mut(&(channel, request))
+            .filter(is_awaited)
+        else {
+            return;
+        };
         operation.is_running = false;
-        let response = Response { command: command::PUT, id: request, subcommand: subcommand as u8 };
-        response.put(outcome.as_ref().copied().map_err(String::as_str), out, |_| {});
+        let response = Response {
+            command: command::PUT,
+            id: request,
+            subcommand: subcommand as u8,
+        };
+        response.put(
+            outcome.as_ref().copied().map_err(String::as_str),
+            out,
+            |_| {},
+        );
         if response.subcommand & DESTROY != 0 {
             self.operations.entries.remove(&(channel, request));
         }

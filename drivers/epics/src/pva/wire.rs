@@ -1,4 +1,5 @@
-//! The framing of PVAccess, and the encoding of its numbers, sizes and texts. Decoding is strict: missing bytes are an error.
+//! The framing of PVAccess, and the encoding of its numbers, sizes and texts. Decoding is strict:
+//! missing bytes are an error.
 
 use crate::session::{Malformed, REQUEST_BYTES_MAX};
 
@@ -61,20 +62,36 @@ pub(super) struct Message<'b> {
 impl<'b> Message<'b> {
     /// Parses the first message of `bytes`. Returns `None` if it is incomplete.
     pub(super) fn parse(bytes: &'b [u8]) -> Result<Option<Self>, Malformed> {
-        let Some((&[magic, _, flags, command], rest)) = bytes.split_first_chunk().filter(|_| bytes.len() >= HEADER_BYTES) else {
+        let Some((&[magic, _, flags, command], rest)) = bytes
+            .split_first_chunk()
+            .filter(|_| bytes.len() >= HEADER_BYTES)
+        else {
             return Ok(None);
         };
         if magic != MAGIC {
             return Err(Malformed("a message does not start with the magic byte"));
         }
-        let mut reader = Reader { bytes: rest, is_big_endian: flags & BIG_ENDIAN != 0 };
+        let mut reader = Reader {
+            bytes: rest,
+            is_big_endian: flags & BIG_ENDIAN != 0,
+        };
         let number = reader.u32()?;
-        let (control, size) = if flags & CONTROL == 0 { (None, number as usize) } else { (Some(number), 0) };
+        let (control, size) = if flags & CONTROL == 0 {
+            (None, number as usize)
+        } else {
+            (Some(number), 0)
+        };
         if size > REQUEST_BYTES_MAX {
             return Err(Malformed("a message is too large"));
         }
         let is_continued = matches!(flags & SEGMENT, 0x10 | 0x30);
-        let message = |bytes| Self { command, control, is_continued, payload: Reader { bytes, ..reader }, length: HEADER_BYTES + size };
+        let message = |bytes| Self {
+            command,
+            control,
+            is_continued,
+            payload: Reader { bytes, ..reader },
+            length: HEADER_BYTES + size,
+        };
         Ok(reader.bytes.get(..size).map(message))
     }
 }
@@ -88,13 +105,21 @@ pub(super) struct Reader<'b> {
 
 impl<'b> Reader<'b> {
     pub(super) fn take(&mut self, length: usize) -> Result<&'b [u8], Malformed> {
-        self.bytes.split_off(..length).ok_or(Malformed("a message ends too early"))
+        self.bytes
+            .split_off(..length)
+            .ok_or(Malformed("a message ends too early"))
     }
 
     /// Reads an unsigned number of at most 8 bytes.
     pub(super) fn unsigned(&mut self, length: usize) -> Result<u64, Malformed> {
-        let (bytes, append) = (self.take(length)?.iter(), |number: u64, byte: &u8| number << 8 | u64::from(*byte));
-        Ok(if self.is_big_endian { bytes.fold(0, append) } else { bytes.rev().fold(0, append) })
+        let (bytes, append) = (self.take(length)?.iter(), |number: u64, byte: &u8| {
+            number << 8 | u64::from(*byte)
+        });
+        Ok(if self.is_big_endian {
+            bytes.fold(0, append)
+        } else {
+            bytes.rev().fold(0, append)
+        })
     }
 
     pub(super) fn u8(&mut self) -> Result<u8, Malformed> {
@@ -122,10 +147,15 @@ impl<'b> Reader<'b> {
         std::str::from_utf8(self.take(length)?).map_err(|_| Malformed("a text is not UTF-8"))
     }
 
-    /// Reads a bit set, and returns its first 64 bits. Its bytes come in words of 64 bits, and the rest come one by one.
+    /// Reads a bit set, and returns its first 64 bits. Its bytes come in words of 64 bits, and the
+    /// rest come one by one.
     pub(super) fn bits(&mut self) -> Result<u64, Malformed> {
         let length = self.size()?;
-        Self { bytes: self.take(length)?, is_big_endian: self.is_big_endian && length >= 8 }.unsigned(length.min(8))
+        Self {
+            bytes: self.take(length)?,
+            is_big_endian: self.is_big_endian && length >= 8,
+        }
+        .unsigned(length.min(8))
     }
 }
 
@@ -174,7 +204,9 @@ pub(super) fn put_bits(bits: u64, out: &mut Vec<u8>) {
 }
 
 pub(super) fn put_status(outcome: Result<(), &str>, out: &mut Vec<u8>) {
-    let Err(message) = outcome else { return out.push(NULL) };
+    let Err(message) = outcome else {
+        return out.push(NULL);
+    };
     out.push(STATUS_ERROR);
     put_text(message, out);
     // The stack trace is empty.

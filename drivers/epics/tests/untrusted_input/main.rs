@@ -1,4 +1,5 @@
-//! Seeded property tests of the decoders, with well-formed conversations and with mutations of them.
+//! Seeded property tests of the decoders, with well-formed conversations and with mutations of
+//! them.
 
 automod::dir!("tests/untrusted_input");
 
@@ -21,19 +22,39 @@ const REAL: &str = "d";
 fn ca_conversation(name: &str, data_type: u16, payload: &[u8]) -> Vec<u8> {
     let mut out = vec![];
     Header::new(command::CREATE_CHANNEL, 9, 13).put_text(name, &mut out);
-    for command in [command::READ_NOTIFY, command::EVENT_ADD, command::WRITE, command::WRITE_NOTIFY, command::EVENT_CANCEL] {
-        let header = Header { command, data_type, count: 1, first: 1, second: 5 };
-        header.put_with(payload.len().max(16), &mut out, |out| out.extend_from_slice(payload));
+    for command in [
+        command::READ_NOTIFY,
+        command::EVENT_ADD,
+        command::WRITE,
+        command::WRITE_NOTIFY,
+        command::EVENT_CANCEL,
+    ] {
+        let header = Header {
+            command,
+            data_type,
+            count: 1,
+            first: 1,
+            second: 5,
+        };
+        header.put_with(payload.len().max(16), &mut out, |out| {
+            out.extend_from_slice(payload)
+        });
     }
     out
 }
 
 fn pva_message(command: u8, payload: &[&[u8]]) -> Vec<u8> {
     let payload = payload.concat();
-    [&[0xCA, 2, 0x80, command][..], &(payload.len() as u32).to_be_bytes(), &payload].concat()
+    [
+        &[0xCA, 2, 0x80, command][..],
+        &(payload.len() as u32).to_be_bytes(),
+        &payload,
+    ]
+    .concat()
 }
 
-/// A big-endian client opens a channel, and starts a blocking put, a get and a monitor. The later two refer to the first one's type.
+/// A big-endian client opens a channel, and starts a blocking put, a get and a monitor. The later
+/// two refer to the first one's type.
 fn pva_conversation(name: &str, put: &[u8]) -> Vec<u8> {
     let block = b"\xFD\x00\x01\x80\x00\x01\x06record\x80\x00\x01\x08_options\x80\x00\x01\x05block\x60\x04true";
     let key = |id: u8| [0, 0, 0, 1, 0, 0, 0, id];
@@ -51,7 +72,9 @@ fn pva_conversation(name: &str, put: &[u8]) -> Vec<u8> {
 }
 
 fn mutate(mut bytes: Vec<u8>, changes: &[(Index, u8)]) -> Vec<u8> {
-    changes.iter().for_each(|(at, byte)| *at.get_mut(&mut bytes) = *byte);
+    changes
+        .iter()
+        .for_each(|(at, byte)| *at.get_mut(&mut bytes) = *byte);
     bytes
 }
 
@@ -61,14 +84,25 @@ fn oversized_request_is_refused_before_its_payload_arrives() {
     Header::new(command::WRITE, 1, 1).put_with(1 << 20, &mut ca, |_| {});
     let pva = [0xCA, 2, 0, 11, 0, 0, 16, 0];
     let refused = Err(Malformed("a message is too large"));
-    assert_eq!(CaSession::new(1).receive(&ca[..24], &mut AnyName::default(), &mut vec![]), refused);
-    assert_eq!(PvaSession::new([0; 12], 1).receive(&pva, &mut AnyName::default(), &mut vec![]), refused);
+    assert_eq!(
+        CaSession::new(1).receive(&ca[..24], &mut AnyName::default(), &mut vec![]),
+        refused
+    );
+    assert_eq!(
+        PvaSession::new([0; 12], 1).receive(&pva, &mut AnyName::default(), &mut vec![]),
+        refused
+    );
 }
 
 #[test]
 fn truncated_put_is_never_guessed_at() {
     let mut node = AnyName::default();
-    serve(&mut PvaSession::new([0; 12], 1), &pva_conversation(REAL, &[1, 2, 0x40, 0x45]), usize::MAX >> 1, &mut node);
+    serve(
+        &mut PvaSession::new([0; 12], 1),
+        &pva_conversation(REAL, &[1, 2, 0x40, 0x45]),
+        usize::MAX >> 1,
+        &mut node,
+    );
     assert!(node.puts.is_empty());
 }
 
@@ -77,13 +111,34 @@ fn read_returns_the_used_elements_of_an_array_and_cuts_a_text_between_characters
     let read = |name, native| {
         let mut input = vec![];
         Header::new(command::CREATE_CHANNEL, 9, 13).put_text(name, &mut input);
-        Header { data_type: Dbr { form: Form::Time, native }.number(), ..Header::new(command::READ_NOTIFY, 1, 5) }.put(&mut input);
-        let out = serve(&mut CaSession::new(1), &input, input.len(), &mut AnyName::default());
-        let response = Message::all(&out).find(|message| message.header.command == command::READ_NOTIFY)?;
-        Some(Received::parse(response.header, response.payload)?.values().collect::<Vec<_>>())
+        Header {
+            data_type: Dbr {
+                form: Form::Time,
+                native,
+            }
+            .number(),
+            ..Header::new(command::READ_NOTIFY, 1, 5)
+        }
+        .put(&mut input);
+        let out = serve(
+            &mut CaSession::new(1),
+            &input,
+            input.len(),
+            &mut AnyName::default(),
+        );
+        let response =
+            Message::all(&out).find(|message| message.header.command == command::READ_NOTIFY)?;
+        Some(
+            Received::parse(response.header, response.payload)?
+                .values()
+                .collect::<Vec<_>>(),
+        )
     };
     assert_eq!(read(ARRAY, Native::Double), Some(vec![Value::F64(-1.0); 3]));
-    assert_eq!(read(TEXT, Native::String), Some(vec![Value::Text("é".repeat(19))]));
+    assert_eq!(
+        read(TEXT, Native::String),
+        Some(vec![Value::Text("é".repeat(19))])
+    );
     assert_eq!(read(TEXT, Native::Double), None);
 }
 
@@ -91,15 +146,30 @@ fn read_returns_the_used_elements_of_an_array_and_cuts_a_text_between_characters
 fn types_of_alarm_handlers_are_answered_or_get_only_a_warning() {
     let answer = |data_type: u16| {
         let input = ca_conversation(TEXT, data_type, &[]);
-        let out = serve(&mut CaSession::new(1), &input, input.len(), &mut AnyName::default());
+        let out = serve(
+            &mut CaSession::new(1),
+            &input,
+            input.len(),
+            &mut AnyName::default(),
+        );
         // The lowest three bits of a status are its severity. libca aborts at an error.
-        assert!(Message::all(&out).all(|message| message.header.command != command::ERROR || message.header.second.is_multiple_of(8)));
-        let response = Message::all(&out).find(|message| message.header.command == command::READ_NOTIFY)?;
+        assert!(
+            Message::all(&out).all(|message| message.header.command != command::ERROR
+                || message.header.second.is_multiple_of(8))
+        );
+        let response =
+            Message::all(&out).find(|message| message.header.command == command::READ_NOTIFY)?;
         Some(response.payload.to_vec())
     };
     assert_eq!([answer(35), answer(36)], [None, None]);
-    assert!(answer(37).is_some_and(|payload| payload.len() == 48 && payload[8..].starts_with("é".as_bytes())));
-    assert!(answer(38).is_some_and(|payload| payload.len() == 40 && payload.starts_with(b"labkeeper\0")));
+    assert!(
+        answer(37)
+            .is_some_and(|payload| payload.len() == 48 && payload[8..].starts_with("é".as_bytes()))
+    );
+    assert!(
+        answer(38)
+            .is_some_and(|payload| payload.len() == 40 && payload.starts_with(b"labkeeper\0"))
+    );
 }
 
 proptest! {

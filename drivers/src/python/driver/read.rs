@@ -1,12 +1,14 @@
-//! Calls getters, and resynchronizes the link so that a late response is never matched to another query.
+//! Calls getters, and resynchronizes the link so that a late response is never matched to another
+//! query.
 //!
 //! ```text
 //!   a response may be outstanding ─► call getters until one is answered, and drop their values ─► wait ─► discard the input
 //! ```
 //!
-//! Reopening alone is not enough, because a serial line delivers the late response to the new connection. An instrument responds in order.
-//! Once it responds again, the remaining responses therefore follow at its usual speed. If the runtime cannot discard the input, `close()`
-//! and `open()` do that.
+//! Reopening alone is not enough, because a serial line delivers the late response to the new
+//! connection. An instrument responds in order. Once it responds again, the remaining responses
+//! therefore follow at its usual speed. If the runtime cannot discard the input, `close()` and
+//! `open()` do that.
 
 use super::{PUSHED_SOURCE, PythonDriver};
 use crate::driver::{Driver as _, DriverError, Reading};
@@ -18,7 +20,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The shortest wait for outstanding responses. It covers one TCP retransmission, or 240 bytes at 9,600 baud.
+/// The shortest wait for outstanding responses. It covers one TCP retransmission, or 240 bytes at
+/// 9,600 baud.
 const SETTLE_MIN: Duration = Duration::from_millis(250);
 /// The tags that the runtime adds to a class with `@on` methods.
 const SUBSCRIPTION_FAILED: &str = "subscription_failed";
@@ -26,7 +29,9 @@ const SUBSCRIPTION_ERROR: &str = "subscription_error";
 
 impl PythonDriver {
     pub(super) async fn read_tag(&mut self, tag: usize) -> Result<Reading, DriverError> {
-        self.port.iter_mut().for_each(|port| port.unfinished_setter = None);
+        self.port
+            .iter_mut()
+            .for_each(|port| port.unfinished_setter = None);
         if let Some(reading) = self.reading_without_call(tag) {
             return Ok(reading);
         }
@@ -44,7 +49,10 @@ impl PythonDriver {
             }
             Err(error) if self.python.link == PythonLink::None || self.port.is_none() => Err(error),
             Err(error) if error.device_responded() => Err(self.on_getter_refused(tag, error)),
-            Err(error) => self.failed_getters.record_failure(tag, &error, Instant::now()).ok_or(error),
+            Err(error) => self
+                .failed_getters
+                .record_failure(tag, &error, Instant::now())
+                .ok_or(error),
         }
     }
 
@@ -53,13 +61,20 @@ impl PythonDriver {
         if let Some(reason) = self.missing_member(name, "getter", &self.class.read) {
             return Some(Reading::Bad(BadReason::Configuration, reason));
         }
-        let is_refused = self.are_events_paused || self.port.as_ref().is_some_and(|port| port.has_refused_send);
+        let is_refused =
+            self.are_events_paused || self.port.as_ref().is_some_and(|port| port.has_refused_send);
         match name.as_str() {
             SUBSCRIPTION_FAILED if is_refused => Some(Reading::Value(Value::Bool(true))),
-            SUBSCRIPTION_ERROR if is_refused => Some(Reading::Value(Value::Text(super::UNGUARDED.to_owned()))),
+            SUBSCRIPTION_ERROR if is_refused => {
+                Some(Reading::Value(Value::Text(super::UNGUARDED.to_owned())))
+            }
             _ => {
                 // Another failure would reopen the driver, which ends a running action.
-                let timeout = if self.running_action.is_some() { Duration::MAX } else { self.device.timeout };
+                let timeout = if self.running_action.is_some() {
+                    Duration::MAX
+                } else {
+                    self.device.timeout
+                };
                 self.failed_getters.suspended(tag, timeout, Instant::now())
             }
         }
@@ -67,7 +82,13 @@ impl PythonDriver {
 
     async fn call_getter(&mut self, tag: usize) -> Result<Reading, DriverError> {
         let (name, started) = (self.tags[tag].0.clone(), Instant::now());
-        let response = self.request(name.as_str(), ToDriverKind::Read(name.to_string()), self.device.timeout).await;
+        let response = self
+            .request(
+                name.as_str(),
+                ToDriverKind::Read(name.to_string()),
+                self.device.timeout,
+            )
+            .await;
         let received = self.port.as_mut().and_then(|port| port.array.take());
         let value = self.finish_call(response)?;
         self.slowest_getter = self.slowest_getter.max(started.elapsed());
@@ -78,13 +99,17 @@ impl PythonDriver {
         Ok(wire::reading(value, spec.value_type))
     }
 
-    /// Closes the connection once every polled getter keeps raising, so that broken sensors do not block a working one.
+    /// Closes the connection once every polled getter keeps raising, so that broken sensors do not
+    /// block a working one.
     fn on_getter_refused(&mut self, tag: usize, error: DriverError) -> DriverError {
         self.failed_getters.record_return(tag);
         let count = self.refusing_getters.entry(tag).or_default();
         *count = count.saturating_add(1);
         let polled = self.polled_getters();
-        let do_all_refuse = polled.contains(&tag) && polled.iter().all(|tag| self.refusing_getters.contains_key(tag));
+        let do_all_refuse = polled.contains(&tag)
+            && polled
+                .iter()
+                .all(|tag| self.refusing_getters.contains_key(tag));
         if !do_all_refuse || self.refusing_getters.values().sum::<usize>() < super::ERRORS_MAX {
             return error;
         }
@@ -97,7 +122,8 @@ impl PythonDriver {
     fn polled_getters(&self) -> Vec<usize> {
         let is_polled = |tag: &usize| {
             let (name, spec) = &self.tags[*tag];
-            let has_getter = spec.source != PUSHED_SOURCE && self.class.read.iter().any(|getter| getter == name.as_str());
+            let has_getter = spec.source != PUSHED_SOURCE
+                && self.class.read.iter().any(|getter| getter == name.as_str());
             has_getter
                 && spec.access.is_readable()
                 && !spec.on_request
@@ -108,7 +134,8 @@ impl PythonDriver {
 
     fn may_be_shifted(&self) -> bool {
         self.python.link != PythonLink::None
-            && (self.timeouts.load(Ordering::Relaxed) > 0 || self.port.as_ref().is_some_and(|port| port.may_be_shifted))
+            && (self.timeouts.load(Ordering::Relaxed) > 0
+                || self.port.as_ref().is_some_and(|port| port.may_be_shifted))
     }
 
     /// Ensures that no response is outstanding. `wanted` is the tag that will be read next.
@@ -118,11 +145,22 @@ impl PythonDriver {
         }
         let (has_responded, can_discard) = self.probe_getters(wanted).await?;
         let timeouts = self.timeouts.load(Ordering::Relaxed);
-        // Instruments on one line do not respond in order, so this instrument's response says nothing about a late one of another.
+        // Instruments on one line do not respond in order, so this instrument's response says
+        // nothing about a late one of another.
         let is_order_unknown = self.is_shared && timeouts > 0;
-        let usual = SETTLE_MIN + self.slowest_getter.saturating_mul(timeouts.saturating_add(1));
-        sleep(if is_order_unknown { self.device.timeout } else { self.device.timeout.min(usual) }).await;
-        if !can_discard || (timeouts > 0 && matches!(self.python.link, PythonLink::Own | PythonLink::Host)) {
+        let usual = SETTLE_MIN
+            + self
+                .slowest_getter
+                .saturating_mul(timeouts.saturating_add(1));
+        sleep(if is_order_unknown {
+            self.device.timeout
+        } else {
+            self.device.timeout.min(usual)
+        })
+        .await;
+        if !can_discard
+            || (timeouts > 0 && matches!(self.python.link, PythonLink::Own | PythonLink::Host))
+        {
             if self.can_reopen() {
                 self.connect().await?;
             } else if has_responded || timeouts > 0 {
@@ -135,17 +173,24 @@ impl PythonDriver {
         Ok(())
     }
 
-    /// Calls getters for about one timeout at most. Returns whether the instrument was seen to respond, and whether the runtime will
-    /// discard its remaining responses.
+    /// Calls getters for about one timeout at most. Returns whether the instrument was seen to
+    /// respond, and whether the runtime will discard its remaining responses.
     async fn probe_getters(&mut self, wanted: Option<usize>) -> Result<(bool, bool), DriverError> {
         let mut getters = self.polled_getters();
         if let Some(wanted) = wanted.filter(|wanted| !getters.contains(wanted)) {
             getters.push(wanted);
         }
-        getters.sort_by_key(|tag| (self.tags[*tag].1.on_request, self.failed_getters.failed_at(*tag), Some(*tag) != wanted));
+        getters.sort_by_key(|tag| {
+            (
+                self.tags[*tag].1.on_request,
+                self.failed_getters.failed_at(*tag),
+                Some(*tag) != wanted,
+            )
+        });
         let (until, mut has_responded) = (Instant::now() + self.device.timeout, false);
         for tag in getters {
-            let is_last_resort = self.failed_getters.failed_at(tag).is_some() || self.tags[tag].1.on_request;
+            let is_last_resort =
+                self.failed_getters.failed_at(tag).is_some() || self.tags[tag].1.on_request;
             if Instant::now() >= until || (has_responded && is_last_resort) {
                 break;
             }
@@ -165,25 +210,33 @@ impl PythonDriver {
 
     async fn probe_getter(&mut self, tag: usize) -> Result<bool, DriverError> {
         let (name, errors) = (self.tags[tag].0.to_string(), self.errors);
-        let message = if self.class.is_guarded { ToDriverKind::Probe(name.clone()) } else { ToDriverKind::Read(name.clone()) };
+        let message = if self.class.is_guarded {
+            ToDriverKind::Probe(name.clone())
+        } else {
+            ToDriverKind::Read(name.clone())
+        };
         let response = self.request(&name, message, self.device.timeout).await;
         drop(self.port.as_mut().and_then(|port| port.array.take()));
         match self.finish_call(response) {
             Err(error) if !error.device_responded() => {
-                self.failed_getters.record_failure(tag, &error, Instant::now());
+                self.failed_getters
+                    .record_failure(tag, &error, Instant::now());
                 Err(error)
             }
             result => {
                 // A getter that returns a stored value must not keep a broken connection open.
                 self.errors = errors;
                 self.failed_getters.record_return(tag);
-                Ok(self.class.is_guarded && result.is_ok_and(|value| value.kind == Some(pb::value::Kind::Boolean(true))))
+                Ok(self.class.is_guarded
+                    && result.is_ok_and(|value| value.kind == Some(pb::value::Kind::Boolean(true))))
             }
         }
     }
 
     /// Returns the previous value.
     pub(super) fn set_may_be_shifted(&mut self, may_be_shifted: bool) -> bool {
-        self.port.as_mut().is_some_and(|port| std::mem::replace(&mut port.may_be_shifted, may_be_shifted))
+        self.port
+            .as_mut()
+            .is_some_and(|port| std::mem::replace(&mut port.may_be_shifted, may_be_shifted))
     }
 }

@@ -1,4 +1,5 @@
-//! The Python drivers of one bus. Several devices on one link take turns, one method at a time, and each has its own process.
+//! The Python drivers of one bus. Several devices on one link take turns, one method at a time, and
+//! each has its own process.
 //!
 //! | | one device | several devices |
 //! |---|---|---|
@@ -6,12 +7,16 @@
 //! | an error closes | the device and the connection | the device; the connection only with the last open device |
 //! | a process exits or hangs | the bus is restarted | the device backs off, and its next handshake starts a new process |
 //!
-//! A response that may be outstanding passes to the next device with the turn, so that device resynchronizes the link before it reads.
+//! A response that may be outstanding passes to the next device with the turn, so that device
+//! resynchronizes the link before it reads.
 
 use super::PythonDriver;
 use crate::bus::{BusOptions, BusSpec, UnchangedDevices};
 use crate::clock::SystemClock;
-use crate::driver::{Delivery, Driver, DriverError, Pushed, ReadRequest, Reading, Shortfall, WriteError, WriteRequest};
+use crate::driver::{
+    Delivery, Driver, DriverError, Pushed, ReadRequest, Reading, Shortfall, WriteError,
+    WriteRequest,
+};
 use crate::link::Link;
 use crate::send_permit::SendPermit;
 use futures::future::select_all;
@@ -40,7 +45,12 @@ pub struct PythonBus {
 impl PythonBus {
     /// Creates the drivers of a bus. No process starts yet.
     #[must_use]
-    pub fn new(spec: &BusSpec, link: &Link, options: &BusOptions, timeouts: &Arc<AtomicU32>) -> Self {
+    pub fn new(
+        spec: &BusSpec,
+        link: &Link,
+        options: &BusOptions,
+        timeouts: &Arc<AtomicU32>,
+    ) -> Self {
         let (is_shared, interrupter) = (spec.devices.len() > 1, Arc::<Notify>::default());
         let member = |device| PythonDriver {
             is_shared,
@@ -48,7 +58,14 @@ impl PythonBus {
             ..PythonDriver::new(device, link.clone(), options.clone(), Arc::clone(timeouts))
         };
         let members = spec.devices.iter().map(member).collect();
-        Self { members, current: 0, event_device: 0, pushed_device: 0, opening: None, is_linked: false }
+        Self {
+            members,
+            current: 0,
+            event_device: 0,
+            pushed_device: 0,
+            opening: None,
+            is_linked: false,
+        }
     }
 
     fn is_shared(&self) -> bool {
@@ -60,7 +77,13 @@ impl PythonBus {
         self.end_dropped_handshake();
         if device != self.current {
             let previous = &mut self.members[self.current];
-            let (stream, may_be_shifted) = (previous.stream.take(), previous.port.as_ref().is_some_and(|port| port.may_be_shifted));
+            let (stream, may_be_shifted) = (
+                previous.stream.take(),
+                previous
+                    .port
+                    .as_ref()
+                    .is_some_and(|port| port.may_be_shifted),
+            );
             let next = &mut self.members[device];
             next.stream = stream;
             if let Some(port) = &mut next.port {
@@ -82,14 +105,19 @@ impl PythonBus {
         }
     }
 
-    /// Confines the failure of a member. Closes the connection with the last open member, because the adapter itself may have failed.
+    /// Confines the failure of a member. Closes the connection with the last open member, because
+    /// the adapter itself may have failed.
     fn end_turn(&mut self) {
         if !self.is_shared() {
             return;
         }
         for member in &mut self.members {
             if let Some(fault) = member.fault.take() {
-                tracing::warn!(device = member.path, fault, "a driver on a shared link has failed, and will be restarted");
+                tracing::warn!(
+                    device = member.path,
+                    fault,
+                    "a driver on a shared link has failed, and will be restarted"
+                );
                 // Its last query may be unanswered.
                 member.timeouts.fetch_add(1, Ordering::Relaxed);
             }
@@ -102,11 +130,19 @@ impl PythonBus {
     /// Gives the link to a member that must be open.
     fn open_member(&mut self, device: usize) -> Result<&mut PythonDriver, DriverError> {
         let member = self.take_turn(device);
-        if member.is_shared && !member.is_open { Err(DriverError::not_connected()) } else { Ok(member) }
+        if member.is_shared && !member.is_open {
+            Err(DriverError::not_connected())
+        } else {
+            Ok(member)
+        }
     }
 
     /// Passes the turn to the members that `is_ending` selects, and shuts them down.
-    async fn shut_down_members(&mut self, permit: &Arc<SendPermit>, is_ending: impl Fn(usize) -> bool + Send) {
+    async fn shut_down_members(
+        &mut self,
+        permit: &Arc<SendPermit>,
+        is_ending: impl Fn(usize) -> bool + Send,
+    ) {
         for device in 0..self.members.len() {
             if is_ending(device) {
                 self.take_turn(device).shut_down(permit).await;
@@ -125,7 +161,9 @@ fn of_device(index: usize, mut updates: Vec<Pushed>) -> Vec<Pushed> {
             | Pushed::Offline { device, .. }
             | Pushed::Online { device } => *device = index,
             Pushed::Overtaken(change, _) => change.device = index,
-            Pushed::Block(block) => block.iter_mut().for_each(|(change, _)| change.device = index),
+            Pushed::Block(block) => block
+                .iter_mut()
+                .for_each(|(change, _)| change.device = index),
             Pushed::Changes(changes) => changes.iter_mut().for_each(|change| change.device = index),
         }
     }
@@ -188,18 +226,33 @@ impl Driver for PythonBus {
         self.is_shared() && !self.members[device].is_open
     }
 
-    async fn read(&mut self, device: usize, request: &ReadRequest<usize>) -> Result<Vec<Reading>, DriverError> {
+    async fn read(
+        &mut self,
+        device: usize,
+        request: &ReadRequest<usize>,
+    ) -> Result<Vec<Reading>, DriverError> {
         let outcome = self.open_member(device)?.read(0, request).await;
         self.end_turn();
         outcome
     }
 
     fn shortfall(&self, device: usize, _: usize) -> Option<Shortfall> {
-        self.members[device].port.as_ref()?.unfinished_setter.clone().map(Shortfall::Fault)
+        self.members[device]
+            .port
+            .as_ref()?
+            .unfinished_setter
+            .clone()
+            .map(Shortfall::Fault)
     }
 
-    async fn write(&mut self, request: &WriteRequest, permit: &Arc<SendPermit>) -> Result<Delivery, WriteError> {
-        let member = self.open_member(request.device).map_err(|error| WriteError::NotSent(error.into()))?;
+    async fn write(
+        &mut self,
+        request: &WriteRequest,
+        permit: &Arc<SendPermit>,
+    ) -> Result<Delivery, WriteError> {
+        let member = self
+            .open_member(request.device)
+            .map_err(|error| WriteError::NotSent(error.into()))?;
         let outcome = member.write(request, permit).await;
         self.end_turn();
         outcome
@@ -212,18 +265,34 @@ impl Driver for PythonBus {
         self.end_dropped_handshake();
         let (device, outcome) = {
             let last = self.pushed_device;
-            let mut running: Vec<_> = self.members.iter_mut().enumerate().filter(|(_, member)| member.port.is_some()).collect();
+            let mut running: Vec<_> = self
+                .members
+                .iter_mut()
+                .enumerate()
+                .filter(|(_, member)| member.port.is_some())
+                .collect();
             if running.is_empty() {
                 return std::future::pending().await;
             }
             running.sort_by_key(|(device, _)| *device <= last);
-            select_all(running.into_iter().map(member_updates).map(Box::pin).collect::<Vec<_>>()).await.0
+            select_all(
+                running
+                    .into_iter()
+                    .map(member_updates)
+                    .map(Box::pin)
+                    .collect::<Vec<_>>(),
+            )
+            .await
+            .0
         };
         self.pushed_device = device;
         if outcome.is_err() {
             self.end_turn();
         }
-        Ok(outcome.map_or_else(|error| vec![Pushed::Offline { device, error }], |updates| of_device(device, updates)))
+        Ok(outcome.map_or_else(
+            |error| vec![Pushed::Offline { device, error }],
+            |updates| of_device(device, updates),
+        ))
     }
 
     fn has_backlog(&self) -> bool {
@@ -235,12 +304,18 @@ impl Driver for PythonBus {
     }
 
     fn take_undelivered(&mut self) -> Vec<Pushed> {
-        self.members.iter_mut().enumerate().flat_map(|(device, member)| of_device(device, member.take_undelivered())).collect()
+        self.members
+            .iter_mut()
+            .enumerate()
+            .flat_map(|(device, member)| of_device(device, member.take_undelivered()))
+            .collect()
     }
 
     fn take_event_request(&mut self) -> bool {
         let (count, last) = (self.members.len(), self.event_device);
-        let found = (1..=count).map(|step| (last + step) % count).find(|device| self.members[*device].take_event_request());
+        let found = (1..=count)
+            .map(|step| (last + step) % count)
+            .find(|device| self.members[*device].take_event_request());
         self.event_device = found.unwrap_or(last);
         found.is_some()
     }
@@ -263,11 +338,21 @@ impl Driver for PythonBus {
         self.members.iter_mut().find_map(Driver::take_fault)
     }
 
-    async fn inherit(&mut self, old: &mut Self, unchanged: &UnchangedDevices) -> Result<(), DriverError> {
+    async fn inherit(
+        &mut self,
+        old: &mut Self,
+        unchanged: &UnchangedDevices,
+    ) -> Result<(), DriverError> {
         let lease_check = Arc::clone(&self.members[0].options.lease_check);
-        let permit = Arc::new(SendPermit::new(Box::new(move || lease_check()), Arc::new(SystemClock)));
-        old.shut_down_members(&permit, |device| !unchanged.contains_key(&device)).await;
-        let Some((&first_old, &first)) = unchanged.first_key_value() else { return Ok(()) };
+        let permit = Arc::new(SendPermit::new(
+            Box::new(move || lease_check()),
+            Arc::new(SystemClock),
+        ));
+        old.shut_down_members(&permit, |device| !unchanged.contains_key(&device))
+            .await;
+        let Some((&first_old, &first)) = unchanged.first_key_value() else {
+            return Ok(());
+        };
         let timeouts = old.take_turn(first_old).timeouts.load(Ordering::Relaxed);
         self.members[0].timeouts.store(timeouts, Ordering::Relaxed);
         (self.current, self.is_linked) = (first, old.is_connected());
@@ -277,7 +362,10 @@ impl Driver for PythonBus {
             // These parts belong to the bus.
             (kept.is_shared, kept.options) = (unused.is_shared, unused.options.clone());
             kept.permissions.options = unused.options.clone();
-            (kept.timeouts, kept.interrupter) = (Arc::clone(&unused.timeouts), Arc::clone(&unused.interrupter));
+            (kept.timeouts, kept.interrupter) = (
+                Arc::clone(&unused.timeouts),
+                Arc::clone(&unused.interrupter),
+            );
         }
         Ok(())
     }
@@ -297,6 +385,8 @@ impl Driver for PythonBus {
     }
 }
 
-async fn member_updates((device, member): (usize, &mut PythonDriver)) -> (usize, Result<Vec<Pushed>, DriverError>) {
+async fn member_updates(
+    (device, member): (usize, &mut PythonDriver),
+) -> (usize, Result<Vec<Pushed>, DriverError>) {
     (device, member.next_pushed().await)
 }

@@ -1,7 +1,9 @@
-//! A simulated line instrument. Its behaviour is derived from its configuration, and it has no physical model.
+//! A simulated line instrument. Its behaviour is derived from its configuration, and it has no
+//! physical model.
 //!
-//! The response to a query is the `example` of one of its tags, or zeros. A written value replaces the corresponding part of that response.
-//! Like a SCPI instrument, it does not respond to an unknown line, and adds an error to its queue. The sockets are in `rack.rs`.
+//! The response to a query is the `example` of one of its tags, or zeros. A written value replaces
+//! the corresponding part of that response. Like a SCPI instrument, it does not respond to an
+//! unknown line, and adds an error to its queue. The sockets are in `rack.rs`.
 
 mod example_match;
 mod rack;
@@ -27,7 +29,8 @@ const ERRORS_MAX: usize = 20;
 pub(super) struct Instrument {
     name: Name,
     command_set: CommandSet,
-    /// For each tag of the command set: its name, and a pattern that matches the lines that write it.
+    /// For each tag of the command set: its name, and a pattern that matches the lines that write
+    /// it.
     tags: Vec<(Name, Option<Regex>)>,
     /// The written values, as they were received.
     values: BTreeMap<Name, String>,
@@ -50,10 +53,22 @@ impl Instrument {
     /// Creates an instrument from its configuration, in its power-on state.
     pub(super) fn new(name: &Name, spec: &DeviceSpec) -> Self {
         let command_set = CommandSet::compile(name, spec);
-        let patterns = command_set.tags.iter().map(|tag| write_pattern(tag.write.as_ref()?, &tag.spec, spec.unit_id));
+        let patterns = command_set
+            .tags
+            .iter()
+            .map(|tag| write_pattern(tag.write.as_ref()?, &tag.spec, spec.unit_id));
         let tags = spec.tags.keys().cloned().zip(patterns).collect();
         let (values, visible_values, errors) = Default::default();
-        Self { name: name.clone(), command_set, tags, values, visible_values, errors, locked_by: None, fault: None }
+        Self {
+            name: name.clone(),
+            command_set,
+            tags,
+            values,
+            visible_values,
+            errors,
+            locked_by: None,
+            fault: None,
+        }
     }
 
     /// Handles a line. Returns `None` if the instrument does not know it.
@@ -61,60 +76,114 @@ impl Instrument {
         if self.fault != Some(Fault::Stuck) {
             self.visible_values.clone_from(&self.values);
         }
-        let expected_response =
-            |check: &Option<CheckQuery>| check.as_ref().filter(|check| check.ask == line).map(|check| example_match(&check.expect, None));
+        let expected_response = |check: &Option<CheckQuery>| {
+            check
+                .as_ref()
+                .filter(|check| check.ask == line)
+                .map(|check| example_match(&check.expect, None))
+        };
         let response = if let Some(no_error) = expected_response(&self.command_set.errors) {
             self.errors.pop_front().unwrap_or(no_error)
         } else if let Some(granted_response) = expected_response(&self.command_set.lock) {
-            if *self.locked_by.get_or_insert(peer) == peer { granted_response } else { "0".into() }
-        } else if let Some(response) = expected_response(&self.command_set.identify).or_else(|| self.handle_query(line)) {
+            if *self.locked_by.get_or_insert(peer) == peer {
+                granted_response
+            } else {
+                "0".into()
+            }
+        } else if let Some(response) =
+            expected_response(&self.command_set.identify).or_else(|| self.handle_query(line))
+        {
             response
         } else if line == "*IDN?" {
             format!("Labkeeper,simulated,{},0", self.name)
         } else {
             return self.handle_write(line, peer);
         };
-        Some(Reaction { response: Some(response), write: None })
+        Some(Reaction {
+            response: Some(response),
+            write: None,
+        })
     }
 
     fn handle_query(&self, query: &str) -> Option<String> {
-        let queried = || self.tags.iter().zip(&self.command_set.tags).filter(|(_, tag)| tag.ask.as_deref() == Some(query));
+        let queried = || {
+            self.tags
+                .iter()
+                .zip(&self.command_set.tags)
+                .filter(|(_, tag)| tag.ask.as_deref() == Some(query))
+        };
         queried().next()?;
         let example = queried().find_map(|(_, tag)| tag.spec.source.line()?.example.clone());
         let default_value = example.is_none().then_some("0");
-        let values =
-            queried().filter_map(|((name, _), tag)| Some((tag, self.visible_values.get(name).map(String::as_str).or(default_value)?)));
-        Some(values.fold(example.unwrap_or_default(), |line, (tag, value)| insert_value(&line, tag, value)))
+        let values = queried().filter_map(|((name, _), tag)| {
+            Some((
+                tag,
+                self.visible_values
+                    .get(name)
+                    .map(String::as_str)
+                    .or(default_value)?,
+            ))
+        });
+        Some(
+            values.fold(example.unwrap_or_default(), |line, (tag, value)| {
+                insert_value(&line, tag, value)
+            }),
+        )
     }
 
-    /// Converts the response to a query, which is a list, to a binary block if a tag of the query has one.
+    /// Converts the response to a query, which is a list, to a binary block if a tag of the query
+    /// has one.
     fn block_response(&self, query: &str, list: &str) -> Option<Vec<u8>> {
-        let mut queried = self.command_set.tags.iter().filter(|tag| tag.ask.as_deref() == Some(query));
+        let mut queried = self
+            .command_set
+            .tags
+            .iter()
+            .filter(|tag| tag.ask.as_deref() == Some(query));
         queried.find_map(|tag| list_to_block(tag.spec.array.as_ref()?, list))
     }
 
     fn handle_write(&mut self, line: &str, peer: SocketAddr) -> Option<Reaction> {
-        let written =
-            self.tags.iter().enumerate().find_map(|(index, (_, pattern))| Some((index, pattern.as_ref()?.captures(line)?.get(1))));
+        let written = self
+            .tags
+            .iter()
+            .enumerate()
+            .find_map(|(index, (_, pattern))| {
+                Some((index, pattern.as_ref()?.captures(line)?.get(1)))
+            });
         let reply = match written {
             Some((index, _)) => &self.command_set.tags[index].reply,
-            None if self.command_set.start.iter().any(|start| start == line) => &self.command_set.reply,
+            None if self.command_set.start.iter().any(|start| start == line) => {
+                &self.command_set.reply
+            }
             None => return None,
         };
         let confirmation = reply.as_ref().map(|reply| example_match(reply, None));
         let error = match self.fault {
-            Some(Fault::NoAnswer | Fault::Disconnect) => return Some(Reaction { response: None, write: Some(WriteOutcome::Ignored) }),
+            Some(Fault::NoAnswer | Fault::Disconnect) => {
+                return Some(Reaction {
+                    response: None,
+                    write: Some(WriteOutcome::Ignored),
+                });
+            }
             Some(Fault::Exception { code }) => format!("-{code},\"Simulated error\""),
-            _ if self.locked_by.is_some_and(|holder| holder != peer) => "-203,\"Command protected\"".to_owned(),
+            _ if self.locked_by.is_some_and(|holder| holder != peer) => {
+                "-203,\"Command protected\"".to_owned()
+            }
             _ => {
                 if let Some((index, value)) = written {
                     self.store_value(index, value.map_or("1", |value| value.as_str()));
                 }
-                return Some(Reaction { response: confirmation, write: Some(WriteOutcome::Applied) });
+                return Some(Reaction {
+                    response: confirmation,
+                    write: Some(WriteOutcome::Applied),
+                });
             }
         };
         self.push_error(&error);
-        Some(Reaction { response: confirmation.and(Some(error)), write: Some(WriteOutcome::Refused) })
+        Some(Reaction {
+            response: confirmation.and(Some(error)),
+            write: Some(WriteOutcome::Refused),
+        })
     }
 
     /// Stores a value in the tag and in its readback, and increments the counter of an action.
@@ -123,10 +192,21 @@ impl Instrument {
             (Some(Fault::Clamp { max }), Ok(number)) => number.min(max.into()).to_string(),
             _ => value.to_owned(),
         };
-        let quote = self.command_set.tags[index].write.as_ref().and_then(Template::quote);
-        let value = quote.map_or_else(|| value.clone(), |quote| value.replace(&format!("{quote}{quote}"), &quote.to_string()));
+        let quote = self.command_set.tags[index]
+            .write
+            .as_ref()
+            .and_then(Template::quote);
+        let value = quote.map_or_else(
+            || value.clone(),
+            |quote| value.replace(&format!("{quote}{quote}"), &quote.to_string()),
+        );
         let spec = &self.command_set.tags[index].spec;
-        for name in spec.verify.iter().map(|verify| &verify.readback).chain([&self.tags[index].0]) {
+        for name in spec
+            .verify
+            .iter()
+            .map(|verify| &verify.readback)
+            .chain([&self.tags[index].0])
+        {
             self.values.insert(name.clone(), value.clone());
         }
         if let Some(counter) = spec.action.as_ref().and_then(|action| action.probe.clone()) {
@@ -146,11 +226,17 @@ fn write_pattern(template: &Template, tag: &TagSpec, unit_id: u8) -> Option<Rege
     let part = |part: &TemplatePart| match part {
         TemplatePart::Text(text) => regex::escape(text),
         TemplatePart::Value { .. } if tag.value_type.is_number() => "([-+.0-9E]+)".into(),
-        TemplatePart::Value { .. } | TemplatePart::Exponential { .. } | TemplatePart::Label => "(.*)".into(),
+        TemplatePart::Value { .. } | TemplatePart::Exponential { .. } | TemplatePart::Label => {
+            "(.*)".into()
+        }
         TemplatePart::Unit => unit_id.to_string(),
         TemplatePart::Id => "[-0-9]*".into(),
     };
-    Regex::new(&format!("^{}$", template.0.iter().map(part).collect::<String>())).ok()
+    Regex::new(&format!(
+        "^{}$",
+        template.0.iter().map(part).collect::<String>()
+    ))
+    .ok()
 }
 
 /// Inserts a value into a response, at the position from which the tag parses it.
@@ -158,10 +244,18 @@ fn insert_value(line: &str, tag: &TagLines, value: &str) -> String {
     if let Some(pattern) = &tag.parse {
         return match pattern.captures(line).and_then(|groups| groups.get(1)) {
             Some(old) => format!("{}{value}{}", &line[..old.start()], &line[old.end()..]),
-            None => format!("{line} {}", example_match(pattern, Some(value))).trim_start().to_owned(),
+            None => format!("{line} {}", example_match(pattern, Some(value)))
+                .trim_start()
+                .to_owned(),
         };
     }
-    let Some(field @ 1..) = tag.spec.source.line().and_then(|source| source.field).map(usize::from) else {
+    let Some(field @ 1..) = tag
+        .spec
+        .source
+        .line()
+        .and_then(|source| source.field)
+        .map(usize::from)
+    else {
         return value.to_owned();
     };
     let mut fields: Vec<&str> = line.split_terminator(',').collect();

@@ -1,4 +1,5 @@
-//! Serves a connection to the line instruments at one address, and applies their faults to the responses.
+//! Serves a connection to the line instruments at one address, and applies their faults to the
+//! responses.
 
 use super::{Instrument, Reaction};
 use crate::clock::{Clock as _, SystemClock};
@@ -15,7 +16,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-/// The maximum length of a received line. A string value has at most 250 bytes, and a command is a few words.
+/// The maximum length of a received line. A string value has at most 250 bytes, and a command is a
+/// few words.
 const LINE_BYTES_MAX: usize = 4_096;
 
 /// One instrument, or several behind a gateway.
@@ -37,26 +39,43 @@ struct RackClient<'a> {
 
 impl Rack {
     /// Serves one connection until it ends.
-    pub(in crate::sim) async fn serve(&self, stream: TcpStream, peer: SocketAddr) -> io::Result<()> {
+    pub(in crate::sim) async fn serve(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+    ) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let mut stream = BufReader::new(stream);
-        let mut client = RackClient { rack: self, peer, selected: 0, data: None };
+        let mut client = RackClient {
+            rack: self,
+            peer,
+            selected: 0,
+            data: None,
+        };
         let framing = self.instruments[0].lock().command_set.framing.clone();
         loop {
-            let idle_max = if let Some(Fault::HangUp { ms }) = client.fault() { Duration::from_millis(ms) } else { Duration::MAX };
+            let idle_max = if let Some(Fault::HangUp { ms }) = client.fault() {
+                Duration::from_millis(ms)
+            } else {
+                Duration::MAX
+            };
             let line = timeout(idle_max, read_line(&mut stream, &framing)).await??;
             let response = match (client.handle_line(&line, framing.enquiry), client.fault()) {
                 (_, Some(Fault::Disconnect)) => return Ok(()),
                 (None, _) | (_, Some(Fault::NoAnswer)) => continue,
                 (_, Some(Fault::Garbage)) => "\u{1b}~?".to_owned(),
-                (Some(response), Some(Fault::Flood)) => format!("{response}{}1234", framing.receive_end),
+                (Some(response), Some(Fault::Flood)) => {
+                    format!("{response}{}1234", framing.receive_end)
+                }
                 (Some(response), Some(Fault::Slow { ms })) => {
                     sleep(Duration::from_millis(ms)).await;
                     response
                 }
                 (Some(response), _) => response,
             };
-            let block = self.instruments[client.selected].lock().block_response(&line, &response);
+            let block = self.instruments[client.selected]
+                .lock()
+                .block_response(&line, &response);
             let frame = match block {
                 Some(block) => [block.as_slice(), framing.receive_end.as_bytes()].concat(),
                 None => framing.frame(&response, &framing.receive_end).into_bytes(),
@@ -77,7 +96,10 @@ impl RackClient<'_> {
             return self.data.clone();
         }
         let instruments = &self.rack.instruments;
-        if let Some(index) = instruments.iter().position(|instrument| instrument.lock().command_set.select.as_deref() == Some(line)) {
+        if let Some(index) = instruments
+            .iter()
+            .position(|instrument| instrument.lock().command_set.select.as_deref() == Some(line))
+        {
             self.selected = index;
             return None;
         }
@@ -88,7 +110,9 @@ impl RackClient<'_> {
                 && let Some(Reaction { response, write }) = instrument.handle_line(line, self.peer)
             {
                 if let Some(outcome) = write {
-                    self.rack.log.append(self.record(&instrument, line, outcome));
+                    self.rack
+                        .log
+                        .append(self.record(&instrument, line, outcome));
                 }
                 self.selected = index;
                 if has_enquiry && write.is_none() {
@@ -98,7 +122,9 @@ impl RackClient<'_> {
                 return response;
             }
         }
-        instruments[self.selected].lock().push_error("-113,\"Undefined header\"");
+        instruments[self.selected]
+            .lock()
+            .push_error("-113,\"Undefined header\"");
         has_enquiry.then(|| NAK.to_owned())
     }
 
@@ -124,12 +150,16 @@ impl RackClient<'_> {
 impl Drop for RackClient<'_> {
     fn drop(&mut self) {
         for instrument in &self.rack.instruments {
-            instrument.lock().locked_by.take_if(|holder| *holder == self.peer);
+            instrument
+                .lock()
+                .locked_by
+                .take_if(|holder| *holder == self.peer);
         }
     }
 }
 
-/// Reads a line, and removes its checksum. A line with a wrong checksum is returned empty, so that no instrument knows it.
+/// Reads a line, and removes its checksum. A line with a wrong checksum is returned empty, so that
+/// no instrument knows it.
 async fn read_line(stream: &mut BufReader<TcpStream>, framing: &LineFraming) -> io::Result<String> {
     let mut line = vec![];
     while line.len() < LINE_BYTES_MAX {
@@ -139,9 +169,17 @@ async fn read_line(stream: &mut BufReader<TcpStream>, framing: &LineFraming) -> 
         }
         // Without a terminator, a line is the data that has arrived together.
         let is_incomplete = framing.send_end.is_empty() && !stream.buffer().is_empty();
-        if let Some(line) = line.strip_suffix(framing.send_end.as_bytes()).filter(|_| !is_incomplete) {
-            return Ok(String::from_utf8_lossy(framing.strip_checksum(line).unwrap_or_default()).into_owned());
+        if let Some(line) = line
+            .strip_suffix(framing.send_end.as_bytes())
+            .filter(|_| !is_incomplete)
+        {
+            return Ok(
+                String::from_utf8_lossy(framing.strip_checksum(line).unwrap_or_default())
+                    .into_owned(),
+            );
         }
     }
-    Err(io::Error::other("the line is too long or has no terminator"))
+    Err(io::Error::other(
+        "the line is too long or has no terminator",
+    ))
 }

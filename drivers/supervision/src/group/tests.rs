@@ -3,7 +3,9 @@
 use super::*;
 use crate::backoff::Backoff;
 use crate::spec::{ChildSpec, OnGiveUp, Restart};
-use proptest::prelude::{Just, ProptestConfig, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
+use proptest::prelude::{
+    Just, ProptestConfig, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest,
+};
 use proptest::strategy::Strategy as Generator;
 
 const PERIOD: Duration = Duration::from_secs(60);
@@ -19,13 +21,25 @@ struct Simulation {
 }
 
 fn spec(strategy: Strategy, intensity: u32) -> SupervisorSpec {
-    SupervisorSpec { strategy, intensity, period: PERIOD, children: Vec::new() }
+    SupervisorSpec {
+        strategy,
+        intensity,
+        period: PERIOD,
+        children: Vec::new(),
+    }
 }
 
 fn child(restart: Restart, on_give_up: OnGiveUp, backoff: Option<Backoff>) -> ChildSpec {
     let second = Duration::from_secs(1);
     let worker = ChildSpec::worker("child", |_| async { Ok(()) });
-    ChildSpec { restart, on_give_up, backoff, shutdown: second, hang_after: Some(3 * second), ..worker }
+    ChildSpec {
+        restart,
+        on_give_up,
+        backoff,
+        shutdown: second,
+        hang_after: Some(3 * second),
+        ..worker
+    }
 }
 
 fn permanent() -> ChildSpec {
@@ -41,7 +55,13 @@ impl Simulation {
         let now = Instant::now();
         let spec = Arc::new(SupervisorSpec { children, ..spec });
         let (tasks, stuck) = Default::default();
-        let mut sim = Self { group: Group::new(&spec, now), now, tasks, stuck, spawned: 0 };
+        let mut sim = Self {
+            group: Group::new(&spec, now),
+            now,
+            tasks,
+            stuck,
+            spawned: 0,
+        };
         sim.apply_effects();
         sim
     }
@@ -53,7 +73,10 @@ impl Simulation {
             match &effect {
                 Effect::Spawn(key) => self.spawn(*key),
                 Effect::Cancel(key) => self.check_cancel(*key),
-                Effect::Abort(key) => assert!(self.tasks.contains_key(key), "{key} was aborted and has no task"),
+                Effect::Abort(key) => assert!(
+                    self.tasks.contains_key(key),
+                    "{key} was aborted and has no task"
+                ),
                 Effect::Stuck(key) => drop(self.stuck.insert(*key).then_some(())),
                 _ => {}
             }
@@ -64,30 +87,62 @@ impl Simulation {
 
     fn spawn(&mut self, key: Key) {
         let generation = self.group.members[&key].generation;
-        assert_eq!(self.tasks.insert(key, generation), None, "a second incarnation of {key}");
+        assert_eq!(
+            self.tasks.insert(key, generation),
+            None,
+            "a second incarnation of {key}"
+        );
         self.spawned += 1;
-        assert!(!self.group.is_shutting_down(), "{key} started while the supervisor is shutting down");
+        assert!(
+            !self.group.is_shutting_down(),
+            "{key} started while the supervisor is shutting down"
+        );
         if self.group.strategy == Strategy::OneForOne {
             return;
         }
         // A child that blocks its thread delays only its dependents.
-        let must_stop_first = |later: &Key| self.group.strategy == Strategy::OneForAll || !self.stuck.contains(later);
-        let later = self.tasks.range(key + 1..).find(|(later, _)| must_stop_first(later));
-        assert_eq!(later, None, "{key} started before its dependents had stopped");
+        let must_stop_first =
+            |later: &Key| self.group.strategy == Strategy::OneForAll || !self.stuck.contains(later);
+        let later = self
+            .tasks
+            .range(key + 1..)
+            .find(|(later, _)| must_stop_first(later));
+        assert_eq!(
+            later, None,
+            "{key} started before its dependents had stopped"
+        );
         for (earlier, member) in self.group.members.range(..key) {
             let is_being_removed = matches!(member.after_stop, Some(AfterStop::Remove));
-            let is_acceptable =
-                is_being_removed || matches!(member.phase, Phase::Running | Phase::Done | Phase::Stopping { failure: None, .. });
-            assert!(is_acceptable, "{key} started while {earlier}, which it depends on, is {:?}", member.phase);
+            let is_acceptable = is_being_removed
+                || matches!(
+                    member.phase,
+                    Phase::Running | Phase::Done | Phase::Stopping { failure: None, .. }
+                );
+            assert!(
+                is_acceptable,
+                "{key} started while {earlier}, which it depends on, is {:?}",
+                member.phase
+            );
         }
     }
 
     fn check_cancel(&mut self, key: Key) {
-        assert!(self.tasks.contains_key(&key), "{key} was asked to stop and has no task");
-        let is_being_removed = matches!(self.group.members[&key].after_stop, Some(AfterStop::Remove));
-        let stops_alone = is_being_removed || self.group.strategy == Strategy::OneForOne && !self.group.is_shutting_down();
-        let later = self.tasks.range(key + 1..).find(|(later, _)| !self.stuck.contains(later));
-        assert!(stops_alone || later.is_none(), "{key} was asked to stop before {later:?}");
+        assert!(
+            self.tasks.contains_key(&key),
+            "{key} was asked to stop and has no task"
+        );
+        let is_being_removed =
+            matches!(self.group.members[&key].after_stop, Some(AfterStop::Remove));
+        let stops_alone = is_being_removed
+            || self.group.strategy == Strategy::OneForOne && !self.group.is_shutting_down();
+        let later = self
+            .tasks
+            .range(key + 1..)
+            .find(|(later, _)| !self.stuck.contains(later));
+        assert!(
+            stops_alone || later.is_none(),
+            "{key} was asked to stop before {later:?}"
+        );
     }
 
     fn ready(&mut self, key: Key) {
@@ -97,15 +152,26 @@ impl Simulation {
     }
 
     fn end(&mut self, key: Key, reason: Reason, jitter: f64) {
-        let Some(generation) = self.tasks.remove(&key) else { return };
+        let Some(generation) = self.tasks.remove(&key) else {
+            return;
+        };
         self.stuck.remove(&key);
-        let may_affect_others = self.group.strategy != Strategy::OneForOne || self.group.is_shutting_down() || !self.group.is_settled();
+        let may_affect_others = self.group.strategy != Strategy::OneForOne
+            || self.group.is_shutting_down()
+            || !self.group.is_settled();
         self.group.ended(key, generation, reason, self.now, jitter);
         let effects = self.apply_effects();
         let escalated = self.group.is_shutting_down();
         for effect in effects {
-            let (Effect::Spawn(affected) | Effect::Cancel(affected) | Effect::Abort(affected)) = effect else { continue };
-            assert!(affected == key || may_affect_others || escalated, "the exit of {key} affected {affected}");
+            let (Effect::Spawn(affected) | Effect::Cancel(affected) | Effect::Abort(affected)) =
+                effect
+            else {
+                continue;
+            };
+            assert!(
+                affected == key || may_affect_others || escalated,
+                "the exit of {key} affected {affected}"
+            );
         }
     }
 
@@ -158,42 +224,70 @@ fn steps() -> impl Generator<Value = Vec<Step>> {
 }
 
 fn strategies() -> impl Generator<Value = Strategy> {
-    prop_oneof![Just(Strategy::OneForOne), Just(Strategy::RestForOne), Just(Strategy::OneForAll)]
+    prop_oneof![
+        Just(Strategy::OneForOne),
+        Just(Strategy::RestForOne),
+        Just(Strategy::OneForAll)
+    ]
 }
 
 impl Simulation {
     fn apply_step(&mut self, step: &Step) {
         match step {
             Step::Ready(key) => self.ready(*key),
-            Step::End(key, abnormal) => self.end(*key, if *abnormal { failed() } else { Reason::Finished }, 1.0),
+            Step::End(key, abnormal) => self.end(
+                *key,
+                if *abnormal {
+                    failed()
+                } else {
+                    Reason::Finished
+                },
+                1.0,
+            ),
             Step::Stale(key) => {
-                let generation = self.group.member(*key).map_or(0, |member| member.generation);
+                let generation = self
+                    .group
+                    .member(*key)
+                    .map_or(0, |member| member.generation);
                 self.group.ready(*key, generation.wrapping_sub(1), self.now);
-                self.group.ended(*key, generation.wrapping_sub(1), failed(), self.now, 1.0);
-                assert!(self.apply_effects().is_empty(), "a stale report of {key} had an effect");
+                self.group
+                    .ended(*key, generation.wrapping_sub(1), failed(), self.now, 1.0);
+                assert!(
+                    self.apply_effects().is_empty(),
+                    "a stale report of {key} had an effect"
+                );
             }
             Step::AdvanceTime(ms) => self.advance_time(Duration::from_millis(*ms)),
             Step::Add(restart, on_give_up) if !self.group.is_shutting_down() => {
-                self.group.add(SharedSpec::Added(Arc::new(child(*restart, *on_give_up, None))), self.now);
+                self.group.add(
+                    SharedSpec::Added(Arc::new(child(*restart, *on_give_up, None))),
+                    self.now,
+                );
             }
             Step::Stop(key) if !self.group.is_shutting_down() => self.group.stop(*key, self.now),
-            Step::Restart(key) if !self.group.is_shutting_down() => self.group.restart(*key, self.now),
-            Step::Quarantine(key) if !self.group.is_shutting_down() => self.group.quarantine(*key, "a person".into(), self.now),
+            Step::Restart(key) if !self.group.is_shutting_down() => {
+                self.group.restart(*key, self.now)
+            }
+            Step::Quarantine(key) if !self.group.is_shutting_down() => {
+                self.group.quarantine(*key, "a person".into(), self.now)
+            }
             Step::Shutdown => self.group.shutdown(self.now),
             Step::Add(..) | Step::Stop(_) | Step::Restart(_) | Step::Quarantine(_) => {}
         }
         self.apply_effects();
     }
 
-    /// Drives the group to a steady state: stopping tasks exit, starts succeed, backoff delays elapse, and quarantined children are
-    /// released.
+    /// Drives the group to a steady state: stopping tasks exit, starts succeed, backoff delays
+    /// elapse, and quarantined children are released.
     fn run_to_steady_state(&mut self) {
         for _ in 0..200 {
             for key in 0..self.group.next_key() {
                 match self.state(key) {
                     State::Starting => self.ready(key),
                     State::Stopping => self.end(key, Reason::Killed, 1.0),
-                    State::Quarantined { .. } if !self.group.is_shutting_down() => self.group.restart(key, self.now),
+                    State::Quarantined { .. } if !self.group.is_shutting_down() => {
+                        self.group.restart(key, self.now)
+                    }
                     State::BackingOff { until } => {
                         self.now = self.now.max(until);
                         self.group.tick(self.now, |_| Some(self.now));
@@ -240,7 +334,8 @@ proptest! {
         let backoff = Backoff { min, max: min * factor, stable: PERIOD };
         let failing = child(Restart::Permanent, OnGiveUp::Escalate, Some(backoff));
         let mut sim = Simulation::new(spec(Strategy::OneForOne, intensity), vec![failing]);
-        // While the delays grow, the first period has the most failures. Ten more rounds at the maximum delay cover the steady state.
+        // While the delays grow, the first period has the most failures. Ten more rounds at the
+        // maximum delay cover the steady state.
         for _ in 0..20 {
             sim.end(0, failed(), jitter);
             if let State::BackingOff { until } = sim.state(0) {
@@ -260,34 +355,67 @@ fn only_children_without_progress_are_aborted_as_hung() {
     let start = sim.now;
     let at = |ms| start + Duration::from_millis(ms);
     sim.now = at(3_000);
-    sim.group.tick(sim.now, |key| (key == 1).then_some(at(2_500)));
+    sim.group
+        .tick(sim.now, |key| (key == 1).then_some(at(2_500)));
     sim.apply_effects();
-    assert_eq!((sim.state(0), sim.state(1)), (State::Stopping, State::Running));
-    assert_eq!(sim.group.next_tick(), Some(at(4_000)), "the aborted child has one second to exit");
+    assert_eq!(
+        (sim.state(0), sim.state(1)),
+        (State::Stopping, State::Running)
+    );
+    assert_eq!(
+        sim.group.next_tick(),
+        Some(at(4_000)),
+        "the aborted child has one second to exit"
+    );
     sim.end(0, Reason::Killed, 1.0);
     assert_eq!(sim.state(0), State::Starting, "a hang counts as a failure");
-    assert_eq!(sim.group.next_tick(), Some(at(5_500)), "three seconds after the last progress");
+    assert_eq!(
+        sim.group.next_tick(),
+        Some(at(5_500)),
+        "three seconds after the last progress"
+    );
 }
 
 #[test]
 fn backoff_resets_after_a_stable_run() {
-    let backoff = Backoff { min: Duration::from_secs(1), max: Duration::from_secs(8), stable: Duration::from_secs(10) };
-    let mut sim = Simulation::new(spec(Strategy::OneForOne, 9), vec![child(Restart::Permanent, OnGiveUp::Escalate, Some(backoff))]);
+    let backoff = Backoff {
+        min: Duration::from_secs(1),
+        max: Duration::from_secs(8),
+        stable: Duration::from_secs(10),
+    };
+    let mut sim = Simulation::new(
+        spec(Strategy::OneForOne, 9),
+        vec![child(Restart::Permanent, OnGiveUp::Escalate, Some(backoff))],
+    );
     let mut pause_after = |uptime_s: u64| {
         sim.ready(0);
         sim.now += Duration::from_secs(uptime_s);
         sim.end(0, failed(), 1.0);
-        let State::BackingOff { until } = sim.state(0) else { panic!("it is {:?}", sim.state(0)) };
+        let State::BackingOff { until } = sim.state(0) else {
+            panic!("it is {:?}", sim.state(0))
+        };
         let pause = until - sim.now;
         sim.advance_time(pause);
         pause.as_secs()
     };
-    assert_eq!([pause_after(0), pause_after(9), pause_after(10), pause_after(0)], [1, 2, 1, 2]);
+    assert_eq!(
+        [
+            pause_after(0),
+            pause_after(9),
+            pause_after(10),
+            pause_after(0)
+        ],
+        [1, 2, 1, 2]
+    );
 }
 
 #[test]
 fn child_that_blocks_its_thread_never_gets_a_second_incarnation() {
-    for strategy in [Strategy::OneForOne, Strategy::RestForOne, Strategy::OneForAll] {
+    for strategy in [
+        Strategy::OneForOne,
+        Strategy::RestForOne,
+        Strategy::OneForAll,
+    ] {
         let mut sim = Simulation::new(spec(strategy, 9), vec![permanent(), permanent()]);
         sim.ready(0);
         sim.ready(1);
@@ -300,8 +428,16 @@ fn child_that_blocks_its_thread_never_gets_a_second_incarnation() {
         assert!(sim.stuck.contains(&0), "{strategy:?}");
         let spawned = sim.spawned;
         sim.advance_time(PERIOD);
-        assert_eq!((sim.state(0), sim.spawned), (State::Stopping, spawned), "{strategy:?}");
+        assert_eq!(
+            (sim.state(0), sim.spawned),
+            (State::Stopping, spawned),
+            "{strategy:?}"
+        );
         sim.end(0, Reason::Killed, 1.0);
-        assert_eq!(sim.state(0), State::Starting, "{strategy:?}: the child restarts once its thread is unblocked");
+        assert_eq!(
+            sim.state(0),
+            State::Starting,
+            "{strategy:?}: the child restarts once its thread is unblocked"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The transitions of a [`Group`]: handling an exit, stopping dependents, starting queued children, and handling expired timers.
+//! The transitions of a [`Group`]: handling an exit, stopping dependents, starting queued children,
+//! and handling expired timers.
 
 use super::{ABORT_GRACE, Effect, Group, Key, ShutdownReason};
 use crate::decide::{Scope, Verdict, decide};
@@ -10,8 +11,16 @@ use std::time::{Duration, Instant};
 
 impl Group {
     /// Applies the restart policy to a child that failed or finished with no `after_stop` set.
-    pub(super) fn apply_restart_policy(&mut self, key: Key, reason: Reason, now: Instant, jitter: f64) {
-        let Some(member) = self.members.get_mut(&key) else { return };
+    pub(super) fn apply_restart_policy(
+        &mut self,
+        key: Key,
+        reason: Reason,
+        now: Instant,
+        jitter: f64,
+    ) {
+        let Some(member) = self.members.get_mut(&key) else {
+            return;
+        };
         let spec = member.spec.clone();
         let window = match spec.on_give_up {
             OnGiveUp::Escalate => &mut self.window,
@@ -19,10 +28,16 @@ impl Group {
         };
         let intensity = usize::try_from(self.intensity).unwrap_or(usize::MAX);
         let mut restarts = 0;
-        let verdict = decide(self.strategy, spec.restart, spec.on_give_up, reason.is_abnormal(), || {
-            restarts = window.record(now, self.period);
-            restarts <= intensity
-        });
+        let verdict = decide(
+            self.strategy,
+            spec.restart,
+            spec.on_give_up,
+            reason.is_abnormal(),
+            || {
+                restarts = window.record(now, self.period);
+                restarts <= intensity
+            },
+        );
         if restarts > 0 {
             self.effects.push_back(Effect::RestartCountChanged(key));
         }
@@ -34,20 +49,30 @@ impl Group {
                 self.stop_group(key, scope);
             }
             Verdict::Quarantine(scope) => {
-                let message = format!("{restarts} failures within {:?}; the last: {reason}", self.period);
+                let message = format!(
+                    "{restarts} failures within {:?}; the last: {reason}",
+                    self.period
+                );
                 self.apply_after_stop(key, AfterStop::Quarantine(message.into()), now);
                 self.stop_group(key, scope);
             }
             Verdict::Escalate => {
                 self.apply_after_stop(key, AfterStop::StayStopped, now);
-                self.begin_shutdown(ShutdownReason::GaveUp { child: Arc::clone(&spec.id), reason, restarts });
+                self.begin_shutdown(ShutdownReason::GaveUp {
+                    child: Arc::clone(&spec.id),
+                    reason,
+                    restarts,
+                });
             }
         }
     }
 
     /// Restarts a failed child after its backoff delay.
     fn schedule_restart(&mut self, key: Key, now: Instant, jitter: f64) {
-        let delay = self.members.get_mut(&key).map_or(Duration::ZERO, |member| member.record_failure(now, jitter));
+        let delay = self
+            .members
+            .get_mut(&key)
+            .map_or(Duration::ZERO, |member| member.record_failure(now, jitter));
         if delay.is_zero() {
             return self.apply_after_stop(key, AfterStop::Start, now);
         }
@@ -96,7 +121,9 @@ impl Group {
     }
 
     fn spawn(&mut self, key: Key, now: Instant) {
-        let Some(member) = self.members.get_mut(&key) else { return };
+        let Some(member) = self.members.get_mut(&key) else {
+            return;
+        };
         member.record_start(now);
         let due = now.checked_add(member.spec.start_timeout);
         self.queue.remove(&key);
@@ -105,8 +132,8 @@ impl Group {
         self.effects.push_back(Effect::Spawn(key));
     }
 
-    /// Begins or extends a group stop. The children in `scope` stop in reverse order and then start in order. Children that had finished
-    /// are started again too.
+    /// Begins or extends a group stop. The children in `scope` stop in reverse order and then start
+    /// in order. Children that had finished are started again too.
     pub(super) fn stop_group(&mut self, key: Key, scope: Scope) {
         let from = match scope {
             Scope::One => return,
@@ -133,7 +160,8 @@ impl Group {
         }
     }
 
-    /// Continues the group stop, or starts queued children. See the diagram in the module documentation of `group`.
+    /// Continues the group stop, or starts queued children. See the diagram in the module
+    /// documentation of `group`.
     pub(super) fn advance(&mut self, now: Instant) {
         if let Some(from) = self.stop_from {
             if let Some(last) = self.alive.range(from..).next_back().copied() {
@@ -153,16 +181,27 @@ impl Group {
     fn is_blocked(&self, key: Key) -> bool {
         match self.strategy {
             Strategy::OneForAll => !self.blockers.is_empty(),
-            Strategy::OneForOne | Strategy::RestForOne => self.blockers.range(..key).next().is_some(),
+            Strategy::OneForOne | Strategy::RestForOne => {
+                self.blockers.range(..key).next().is_some()
+            }
         }
     }
 
     /// Asks a child to stop, unless it is already stopping.
     pub(super) fn request_stop(&mut self, key: Key, now: Instant) {
-        let Some(member) = self.members.get(&key) else { return };
+        let Some(member) = self.members.get(&key) else {
+            return;
+        };
         if !matches!(member.phase, Phase::Stopping { .. }) {
             let due = now.checked_add(member.spec.shutdown);
-            self.set_phase(key, Phase::Stopping { failure: None, aborted: false }, due);
+            self.set_phase(
+                key,
+                Phase::Stopping {
+                    failure: None,
+                    aborted: false,
+                },
+                due,
+            );
             self.effects.push_back(Effect::Cancel(key));
         }
     }
@@ -171,35 +210,55 @@ impl Group {
         if failure.is_some() {
             self.block(key);
         }
-        self.set_phase(key, Phase::Stopping { failure, aborted: true }, now.checked_add(ABORT_GRACE));
+        self.set_phase(
+            key,
+            Phase::Stopping {
+                failure,
+                aborted: true,
+            },
+            now.checked_add(ABORT_GRACE),
+        );
         self.effects.push_back(Effect::Abort(key));
     }
 
     /// Handles the expiry of a child's timer.
     pub(super) fn handle_timeout(&mut self, key: Key, progress: Option<Instant>, now: Instant) {
-        let Some(member) = self.members.get_mut(&key) else { return };
+        let Some(member) = self.members.get_mut(&key) else {
+            return;
+        };
         member.due = None;
         let spec = member.spec.clone();
         match &member.phase {
             Phase::Starting => self.abort(key, Some(Reason::NotReady(spec.start_timeout)), now),
             Phase::Running => {
-                let Some(hang_after) = spec.hang_after else { return };
-                match progress.and_then(|at| at.checked_add(hang_after)).filter(|due| *due > now) {
+                let Some(hang_after) = spec.hang_after else {
+                    return;
+                };
+                match progress
+                    .and_then(|at| at.checked_add(hang_after))
+                    .filter(|due| *due > now)
+                {
                     Some(due) => self.arm(key, Some(due)),
                     None => self.abort(key, Some(Reason::Hung(hang_after)), now),
                 }
             }
-            Phase::Stopping { aborted: false, failure } => {
+            Phase::Stopping {
+                aborted: false,
+                failure,
+            } => {
                 let failure = failure.clone();
                 self.abort(key, failure, now);
             }
             Phase::Stopping { aborted: true, .. } => self.mark_stuck(key),
-            Phase::BackingOff(_) if self.shutdown_reason.is_none() => self.apply_after_stop(key, AfterStop::Start, now),
+            Phase::BackingOff(_) if self.shutdown_reason.is_none() => {
+                self.apply_after_stop(key, AfterStop::Start, now)
+            }
             Phase::BackingOff(_) | Phase::Queued | Phase::Quarantined(_) | Phase::Done => {}
         }
     }
 
-    /// Stops waiting for a child that cannot be stopped. The child keeps its slot, so no second incarnation is started.
+    /// Stops waiting for a child that cannot be stopped. The child keeps its slot, so no second
+    /// incarnation is started.
     pub(super) fn mark_stuck(&mut self, key: Key) {
         self.alive.remove(&key);
         self.blockers.remove(&key);
@@ -216,7 +275,9 @@ impl Group {
     }
 
     fn arm(&mut self, key: Key, due: Option<Instant>) {
-        let Some(member) = self.members.get_mut(&key) else { return };
+        let Some(member) = self.members.get_mut(&key) else {
+            return;
+        };
         if let Some(before) = std::mem::replace(&mut member.due, due) {
             self.timers.remove(&(before, key));
         }

@@ -1,7 +1,9 @@
-//! Test helpers: scriptable children and a running tree. Events are recorded as text: `+a` means that `a` started, and `-a` that it was
-//! dropped.
+//! Test helpers: scriptable children and a running tree. Events are recorded as text: `+a` means
+//! that `a` started, and `-a` that it was dropped.
 
-use labkeeper_supervision::{ChildSpec, ChildStatus, Context, GaveUp, Reason, State, Strategy, SupervisorSpec, System};
+use labkeeper_supervision::{
+    ChildSpec, ChildStatus, Context, GaveUp, Reason, State, Strategy, SupervisorSpec, System,
+};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -62,7 +64,9 @@ impl TestWorkers {
 
     /// Sends an instruction to a child and waits until all tasks are idle.
     pub(crate) async fn instruct(&self, id: &str, instruction: Instruction) {
-        self.instructions.lock().unwrap()[id].send(instruction).unwrap();
+        self.instructions.lock().unwrap()[id]
+            .send(instruction)
+            .unwrap();
         run_until_idle().await;
     }
 
@@ -78,15 +82,25 @@ impl TestWorkers {
     pub(crate) fn child_with(&self, id: &str, behavior: Behavior) -> ChildSpec {
         let workers = self.clone();
         let name = id.to_owned();
-        ChildSpec::worker(id, move |context| workers.clone().run_child(name.clone(), behavior, context))
+        ChildSpec::worker(id, move |context| {
+            workers.clone().run_child(name.clone(), behavior, context)
+        })
     }
 
-    async fn run_child(self, id: String, behavior: Behavior, context: Context) -> Result<(), labkeeper_supervision::ChildError> {
+    async fn run_child(
+        self,
+        id: String,
+        behavior: Behavior,
+        context: Context,
+    ) -> Result<(), labkeeper_supervision::ChildError> {
         self.record(format!("+{id}"));
         let _recorder = DropRecorder(self.clone(), id.clone());
         let (sender, mut instructions) = mpsc::unbounded_channel();
         self.instructions.lock().unwrap().insert(id.clone(), sender);
-        self.contexts.lock().unwrap().insert(id.clone(), context.clone());
+        self.contexts
+            .lock()
+            .unwrap()
+            .insert(id.clone(), context.clone());
         if behavior == Behavior::AlwaysFails {
             return Err("broken".into());
         }
@@ -110,7 +124,12 @@ impl TestWorkers {
 }
 
 pub(crate) fn spec(strategy: Strategy, children: Vec<ChildSpec>) -> SupervisorSpec {
-    SupervisorSpec { strategy, intensity: 3, period: 10 * SECOND, children }
+    SupervisorSpec {
+        strategy,
+        intensity: 3,
+        period: 10 * SECOND,
+        children,
+    }
 }
 
 /// A running tree whose root is called `lab`.
@@ -125,7 +144,11 @@ impl TestTree {
     pub(crate) async fn start(spec: SupervisorSpec) -> Self {
         let (system, root) = System::new("lab", spec).unwrap();
         let stop = CancellationToken::new();
-        let tree = Self { system, task: tokio::spawn(root.run(stop.clone())), stop };
+        let tree = Self {
+            system,
+            task: tokio::spawn(root.run(stop.clone())),
+            stop,
+        };
         run_until_idle().await;
         tree
     }
@@ -148,7 +171,9 @@ impl TestTree {
     }
 
     pub(crate) fn row(&self, path: &str) -> ChildStatus {
-        self.system.find(path).unwrap_or_else(|| panic!("{path} is not in {:?}", self.paths()))
+        self.system
+            .find(path)
+            .unwrap_or_else(|| panic!("{path} is not in {:?}", self.paths()))
     }
 
     pub(crate) fn state(&self, path: &str) -> State {
@@ -156,7 +181,11 @@ impl TestTree {
     }
 
     pub(crate) fn last_exit(&self, path: &str) -> Reason {
-        self.row(path).last_exit.unwrap_or_else(|| panic!("{path} has not exited yet")).reason.clone()
+        self.row(path)
+            .last_exit
+            .unwrap_or_else(|| panic!("{path} has not exited yet"))
+            .reason
+            .clone()
     }
 
     pub(crate) fn paths(&self) -> Vec<String> {

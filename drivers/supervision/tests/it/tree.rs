@@ -10,12 +10,25 @@ async fn tree_is_listed_depth_first_in_start_order() {
     let workers = TestWorkers::default();
     let cryo = ChildSpec::supervisor(
         "cryo",
-        spec(Strategy::RestForOne, vec![workers.child("bus"), workers.child_with("z", Behavior::ManualReady)]),
+        spec(
+            Strategy::RestForOne,
+            vec![
+                workers.child("bus"),
+                workers.child_with("z", Behavior::ManualReady),
+            ],
+        ),
     );
     let segments = ChildSpec::supervisor("segments", spec(Strategy::OneForOne, vec![cryo]));
-    let tree = TestTree::start(spec(Strategy::OneForOne, vec![segments, workers.child("api")])).await;
+    let tree = TestTree::start(spec(
+        Strategy::OneForOne,
+        vec![segments, workers.child("api")],
+    ))
+    .await;
     let rows = tree.system.tree();
-    let shown: Vec<_> = rows.iter().map(|row| format!("{} {:?} {}", row.path, row.kind, row.state.as_str())).collect();
+    let shown: Vec<_> = rows
+        .iter()
+        .map(|row| format!("{} {:?} {}", row.path, row.kind, row.state.as_str()))
+        .collect();
     assert_eq!(
         shown,
         [
@@ -31,7 +44,12 @@ async fn tree_is_listed_depth_first_in_start_order() {
     assert!(tree.system.find("lab/segments/nothing").is_none());
     assert!(tree.system.find("lab/api/below a worker").is_none());
     workers.instruct("z", Instruction::Ready).await;
-    assert!(tree.system.tree().iter().all(|row| row.state == State::Running));
+    assert!(
+        tree.system
+            .tree()
+            .iter()
+            .all(|row| row.state == State::Running)
+    );
     assert_eq!(tree.row("lab/segments/cryo").kind, Kind::Supervisor);
     tree.shut_down().await.unwrap();
 }
@@ -39,13 +57,20 @@ async fn tree_is_listed_depth_first_in_start_order() {
 #[tokio::test(start_paused = true)]
 async fn since_changes_at_a_restart() {
     let workers = TestWorkers::default();
-    let tree = TestTree::start(spec(Strategy::OneForOne, vec![workers.child_with("a", Behavior::ManualReady)])).await;
+    let tree = TestTree::start(spec(
+        Strategy::OneForOne,
+        vec![workers.child_with("a", Behavior::ManualReady)],
+    ))
+    .await;
     let began = tree.row("lab/a").since;
     tokio::time::sleep(5 * SECOND).await;
     assert_eq!(tree.row("lab/a").since, began);
     workers.instruct("a", Instruction::Fail).await;
     let row = tree.row("lab/a");
-    assert!(row.since - began >= 5 * SECOND, "a restart updates `since`, even if the state is `Starting` before and after");
+    assert!(
+        row.since - began >= 5 * SECOND,
+        "a restart updates `since`, even if the state is `Starting` before and after"
+    );
     assert_eq!(row.last_exit.unwrap().at, row.since);
     tree.shut_down().await.unwrap();
 }
@@ -57,12 +82,25 @@ async fn mailbox_is_shown_until_the_incarnation_exits() {
     let workers = TestWorkers::default();
     let tree = TestTree::start(spec(Strategy::OneForOne, vec![workers.child("a")])).await;
     workers.context("a").mailbox(move || {
-        let depth = gauge.upgrade().map_or(0, |sender| sender.max_capacity() - sender.capacity());
-        MailboxStats { depth, capacity: 8, dropped: 2 }
+        let depth = gauge
+            .upgrade()
+            .map_or(0, |sender| sender.max_capacity() - sender.capacity());
+        MailboxStats {
+            depth,
+            capacity: 8,
+            dropped: 2,
+        }
     });
     mailbox.try_send(1).unwrap();
     mailbox.try_send(2).unwrap();
-    assert_eq!(tree.row("lab/a").mailbox, Some(MailboxStats { depth: 2, capacity: 8, dropped: 2 }));
+    assert_eq!(
+        tree.row("lab/a").mailbox,
+        Some(MailboxStats {
+            depth: 2,
+            capacity: 8,
+            dropped: 2
+        })
+    );
     assert_eq!(receiver.try_recv(), Ok(1));
     assert_eq!(tree.row("lab/a").mailbox.unwrap().depth, 1);
     workers.instruct("a", Instruction::Fail).await;
@@ -78,9 +116,18 @@ async fn changes_wake_subscribers() {
     let unchanged = tokio::time::timeout(SECOND, changes.changed()).await;
     assert!(unchanged.is_err(), "the tree has not changed");
     let reader = tree.system.clone();
-    let watcher = tokio::spawn(async move { changes.wait_for(|_| reader.find("lab/a").is_none()).await.map(|_| ()) });
+    let watcher = tokio::spawn(async move {
+        changes
+            .wait_for(|_| reader.find("lab/a").is_none())
+            .await
+            .map(|_| ())
+    });
     run_until_idle().await;
     tree.system.children("lab").stop_child("a").await.unwrap();
-    tokio::time::timeout(Duration::from_millis(1), watcher).await.expect("woken by the change").unwrap().unwrap();
+    tokio::time::timeout(Duration::from_millis(1), watcher)
+        .await
+        .expect("woken by the change")
+        .unwrap()
+        .unwrap();
     tree.shut_down().await.unwrap();
 }

@@ -8,13 +8,20 @@ use labkeeper_proto::v1;
 
 /// Returns the current status of an alarm, or `None` if it does not exist.
 pub(super) fn status(machine: &Machine, id: &AlarmId) -> Option<v1::AlarmStatus> {
-    machine.alarm(id).map(|alarm| status_of(machine, id, &alarm))
+    machine
+        .alarm(id)
+        .map(|alarm| status_of(machine, id, &alarm))
 }
 
 pub(super) fn status_of(machine: &Machine, id: &AlarmId, alarm: &Alarm) -> v1::AlarmStatus {
     let configured = machine.configured_alarm(id);
     let guidance = machine.alarm_guidance(id).unwrap_or_default();
-    let Guidance { action, consequence, response_time, link } = guidance;
+    let Guidance {
+        action,
+        consequence,
+        response_time,
+        link,
+    } = guidance;
     let (acknowledged_unix_ns, acknowledged_by) = match &alarm.ack {
         Ack::Acked { at, by } if !by.is_empty() => (Some(at.0), by.clone()),
         _ => (None, String::new()),
@@ -35,9 +42,19 @@ pub(super) fn status_of(machine: &Machine, id: &AlarmId, alarm: &Alarm) -> v1::A
         raised_unix_ns: (alarm.occurrence > 0).then_some(alarm.raised.0),
         since_unix_ns: alarm.since.0,
         value: alarm.value.as_ref().map(Into::into),
-        label: configured.as_ref().and_then(|configured| configured.tag.labels.label(alarm.value.as_ref()?)).unwrap_or_default().to_owned(),
-        unit: configured.map(|configured| configured.tag.unit.clone()).unwrap_or_default(),
-        bad_quality: if let Quality::Bad { cause, .. } = &alarm.quality { cause.to_string() } else { String::new() },
+        label: configured
+            .as_ref()
+            .and_then(|configured| configured.tag.labels.label(alarm.value.as_ref()?))
+            .unwrap_or_default()
+            .to_owned(),
+        unit: configured
+            .map(|configured| configured.tag.unit.clone())
+            .unwrap_or_default(),
+        bad_quality: if let Quality::Bad { cause, .. } = &alarm.quality {
+            cause.to_string()
+        } else {
+            String::new()
+        },
         text: alarm.text.to_string(),
         suppressed: alarm.overrides.is_suppressed(),
         shelf: alarm.overrides.shelf.as_ref().map(|shelf| v1::AlarmShelf {
@@ -47,25 +64,39 @@ pub(super) fn status_of(machine: &Machine, id: &AlarmId, alarm: &Alarm) -> v1::A
             reason: shelf.reason.clone(),
         }),
         out_of_service: alarm.overrides.out_of_service.as_ref().map(out_of_service),
-        out_of_service_asked: alarm.overrides.out_of_service_request.as_ref().map(out_of_service),
+        out_of_service_asked: alarm
+            .overrides
+            .out_of_service_request
+            .as_ref()
+            .map(out_of_service),
         chattering: alarm.chatter.episode.is_some(),
         cycles_total: alarm.chatter.total,
         fleeting_total: alarm.chatter.fleeting,
         comments: alarm.comments.iter().map(comment).collect(),
         action,
         consequence,
-        response_time_ms: response_time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
+        response_time_ms: response_time
+            .map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
         link,
     }
 }
 
 fn out_of_service(out: &OutOfService) -> v1::AlarmOutOfService {
-    v1::AlarmOutOfService { since_unix_ns: out.since.0, by: out.by.clone(), reason: out.reason.clone() }
+    v1::AlarmOutOfService {
+        since_unix_ns: out.since.0,
+        by: out.by.clone(),
+        reason: out.reason.clone(),
+    }
 }
 
 fn comment(comment: &labkeeper_alarm::Comment) -> v1::AlarmComment {
     let (by, text) = (comment.by.clone(), comment.text.clone());
-    v1::AlarmComment { time_unix_ns: comment.time.0, occurrence: comment.occurrence, by, text }
+    v1::AlarmComment {
+        time_unix_ns: comment.time.0,
+        occurrence: comment.occurrence,
+        by,
+        text,
+    }
 }
 
 pub(super) fn floods(machine: &Machine) -> Vec<v1::FloodStatus> {
@@ -102,7 +133,13 @@ mod tests {
     use super::*;
     use labkeeper_proto::convert::urgency;
 
-    fn status(alarm: &str, letter: &str, priority: &str, acknowledged: bool, raised: i64) -> v1::AlarmStatus {
+    fn status(
+        alarm: &str,
+        letter: &str,
+        priority: &str,
+        acknowledged: bool,
+        raised: i64,
+    ) -> v1::AlarmStatus {
         let (letter, priority) = (letter.to_owned(), priority.to_owned());
         v1::AlarmStatus {
             alarm: alarm.into(),
@@ -125,6 +162,9 @@ mod tests {
             status("first", "B", "high", false, 4),
         ];
         alarms.sort_by_cached_key(urgency);
-        assert_eq!(alarms.each_ref().map(|alarm| alarm.alarm.as_str()), ["first", "second", "low", "seen", "shelved"]);
+        assert_eq!(
+            alarms.each_ref().map(|alarm| alarm.alarm.as_str()),
+            ["first", "second", "low", "seen", "shelved"]
+        );
     }
 }

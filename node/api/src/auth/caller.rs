@@ -1,7 +1,8 @@
-//! The identity of the current caller, stored in a task-local. Services call [`caller`] instead of passing it through every function.
+//! The identity of the current caller, stored in a task-local. Services call [`caller`] instead of
+//! passing it through every function.
 //!
-//! Outside a call, for example in a task that a call has spawned, the caller is anonymous and has no permissions. Forgetting to propagate
-//! the caller therefore denies access.
+//! Outside a call, for example in a task that a call has spawned, the caller is anonymous and has
+//! no permissions. Forgetting to propagate the caller therefore denies access.
 
 use super::RequestCredentials;
 use crate::error::ApiError;
@@ -19,7 +20,9 @@ tokio::task_local! {
 
 /// Returns the caller whose request the current task serves.
 pub fn caller() -> Arc<Caller> {
-    CALLER.try_with(Arc::clone).unwrap_or_else(|_| Arc::new(Caller::ANONYMOUS))
+    CALLER
+        .try_with(Arc::clone)
+        .unwrap_or_else(|_| Arc::new(Caller::ANONYMOUS))
 }
 
 /// The identity and the permissions of a client.
@@ -61,21 +64,42 @@ impl Caller {
 
     #[cfg(test)]
     pub(crate) fn unrestricted() -> Self {
-        Self { is_restricted: false, ..Self::ANONYMOUS }
+        Self {
+            is_restricted: false,
+            ..Self::ANONYMOUS
+        }
     }
 
     pub fn unauthenticated(credentials: &RequestCredentials) -> Self {
-        Self { address: credentials.address, is_private: credentials.is_private, ..Self::ANONYMOUS }
+        Self {
+            address: credentials.address,
+            is_private: credentials.is_private,
+            ..Self::ANONYMOUS
+        }
     }
 
     /// Returns an unauthenticated caller whose request has no headers.
     pub(super) fn at(address: IpAddr, is_restricted: bool, call: &'static str) -> Self {
-        Self { address: Some(address), is_restricted, call, ..Self::ANONYMOUS }
+        Self {
+            address: Some(address),
+            is_restricted,
+            call,
+            ..Self::ANONYMOUS
+        }
     }
 
-    pub(super) fn authenticated(self, machine: &Machine, credential: Authentication, now: Timestamp) -> Result<Self, ApiError> {
+    pub(super) fn authenticated(
+        self,
+        machine: &Machine,
+        credential: Authentication,
+        now: Timestamp,
+    ) -> Result<Self, ApiError> {
         let identity = machine.identify(&credential, now)?;
-        let (grants, audit_credential, stored) = (identity.grants(), identity.auth_method(), identity.credential);
+        let (grants, audit_credential, stored) = (
+            identity.grants(),
+            identity.auth_method(),
+            identity.credential,
+        );
         let user = stored.and_then(|stored| stored.user.clone());
         Ok(Self {
             has_session: stored.is_some_and(|stored| stored.is_session()),
@@ -93,7 +117,10 @@ impl Caller {
     }
 
     /// Runs `future` with this caller as the current caller.
-    pub fn scope<F: Future>(self: &Arc<Self>, future: F) -> impl Future<Output = F::Output> + use<F> {
+    pub fn scope<F: Future>(
+        self: &Arc<Self>,
+        future: F,
+    ) -> impl Future<Output = F::Output> + use<F> {
         CALLER.scope(self.clone(), future)
     }
 
@@ -103,7 +130,10 @@ impl Caller {
 
     /// Returns the authenticated name, or `claimed` if the caller is not authenticated.
     pub(crate) fn name(&self, claimed: &str) -> String {
-        self.identity.as_ref().map_or(claimed, |identity| &identity.name).to_owned()
+        self.identity
+            .as_ref()
+            .map_or(claimed, |identity| &identity.name)
+            .to_owned()
     }
 
     /// Returns the user who owns the caller's session or token.
@@ -120,15 +150,21 @@ impl Caller {
 
     /// Returns the identity that is attached to the caller's log commands.
     pub fn log_identity(&self) -> Option<AuthenticatedCaller> {
-        Some(AuthenticatedCaller { authentication: self.identity.as_ref()?.credential.clone(), from: self.audit_address() })
+        Some(AuthenticatedCaller {
+            authentication: self.identity.as_ref()?.credential.clone(),
+            from: self.audit_address(),
+        })
     }
 
     /// Returns the address as it is written to the audit log.
     pub(crate) fn audit_address(&self) -> String {
-        self.address.map(|address| address.to_string()).unwrap_or_default()
+        self.address
+            .map(|address| address.to_string())
+            .unwrap_or_default()
     }
 
-    /// Checks a permission on the whole site. On a site without authentication, every caller has every permission.
+    /// Checks a permission on the whole site. On a site without authentication, every caller has
+    /// every permission.
     pub fn has_permission(&self, permission: Permission) -> bool {
         self.has_permission_at(permission, &AccessTarget::Site)
     }
@@ -137,14 +173,21 @@ impl Caller {
         !self.is_restricted || self.is_granted(permission, target)
     }
 
-    /// Checks that the caller is authenticated and was granted the permission at `target`, whether or not the site requires authentication.
+    /// Checks that the caller is authenticated and was granted the permission at `target`, whether
+    /// or not the site requires authentication.
     pub(crate) fn is_granted(&self, permission: Permission, target: &AccessTarget) -> bool {
-        self.identity.as_ref().is_some_and(|identity| allows(&identity.grants, permission, target, &identity.site))
+        self.identity
+            .as_ref()
+            .is_some_and(|identity| allows(&identity.grants, permission, target, &identity.site))
     }
 
     /// # Errors
     /// Returns `Forbidden` if the caller lacks the permission at `target`.
-    pub(crate) fn require_permission(&self, permission: Permission, target: &AccessTarget) -> Result<(), ApiError> {
+    pub(crate) fn require_permission(
+        &self,
+        permission: Permission,
+        target: &AccessTarget,
+    ) -> Result<(), ApiError> {
         if self.has_permission_at(permission, target) {
             return Ok(());
         }
@@ -153,17 +196,41 @@ impl Caller {
             AccessTarget::Anywhere => String::new(),
             AccessTarget::Scope(scope) => format!(" on {scope}"),
         };
-        let grants: Vec<String> = self.identity.iter().flat_map(|identity| &identity.grants).map(Grant::to_string).collect();
-        let granted = if grants.is_empty() { "no grant".to_owned() } else { grants.join(", ") };
+        let grants: Vec<String> = self
+            .identity
+            .iter()
+            .flat_map(|identity| &identity.grants)
+            .map(Grant::to_string)
+            .collect();
+        let granted = if grants.is_empty() {
+            "no grant".to_owned()
+        } else {
+            grants.join(", ")
+        };
         Err(ApiError::new(
             ErrorCode::Forbidden,
-            format!("{} requires the permission {permission}{target}; {} has {granted}", self.call, self.name("the caller")),
+            format!(
+                "{} requires the permission {permission}{target}; {} has {granted}",
+                self.call,
+                self.name("the caller")
+            ),
         ))
     }
 
     /// Builds the audit record of one denied call.
     pub fn denial(&self, call: &str, code: ErrorCode) -> RefusedRequest {
-        let auth_method = self.identity.as_ref().map(|identity| identity.audit_credential.clone()).unwrap_or_default();
-        RefusedRequest { actor: self.name(""), auth_method, from: self.audit_address(), call: call.to_owned(), code, count: 1 }
+        let auth_method = self
+            .identity
+            .as_ref()
+            .map(|identity| identity.audit_credential.clone())
+            .unwrap_or_default();
+        RefusedRequest {
+            actor: self.name(""),
+            auth_method,
+            from: self.audit_address(),
+            call: call.to_owned(),
+            code,
+            count: 1,
+        }
     }
 }

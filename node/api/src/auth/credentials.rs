@@ -1,4 +1,5 @@
-//! Extracts the credentials of a request from its headers: the bearer token and the client's address. Only the token's hash is kept.
+//! Extracts the credentials of a request from its headers: the bearer token and the client's
+//! address. Only the token's hash is kept.
 
 use super::{Authenticator, ConnectionState};
 use crate::auth::secret;
@@ -10,7 +11,8 @@ use std::net::{IpAddr, SocketAddr};
 pub struct RequestCredentials {
     pub connection: ConnectionState,
     pub token: Option<Digest>,
-    /// The client's address. Behind a trusted proxy, it is the address that the proxy reports. `None` on admin.sock.
+    /// The client's address. Behind a trusted proxy, it is the address that the proxy reports.
+    /// `None` on admin.sock.
     pub(super) address: Option<IpAddr>,
     /// Whether every hop between two hosts used TLS.
     pub is_private: bool,
@@ -19,11 +21,20 @@ pub struct RequestCredentials {
 
 impl Authenticator {
     /// Extracts the credentials from the headers of a request.
-    pub fn read_credentials(&self, connection: ConnectionState, headers: &HeaderMap) -> RequestCredentials {
+    pub fn read_credentials(
+        &self,
+        connection: ConnectionState,
+        headers: &HeaderMap,
+    ) -> RequestCredentials {
         connection.restart_idle_timeout();
-        let peer = connection.arrival.address.map(|address| address.ip().to_canonical());
+        let peer = connection
+            .arrival
+            .address
+            .map(|address| address.ip().to_canonical());
         let is_proxy = peer.is_some_and(|peer| self.settings.trusted_proxies.contains(&peer));
-        let proxied_without_tls = is_proxy && header_values(headers, "x-forwarded-proto").any(|scheme| matches!(scheme, "http" | "ws"));
+        let proxied_without_tls = is_proxy
+            && header_values(headers, "x-forwarded-proto")
+                .any(|scheme| matches!(scheme, "http" | "ws"));
         RequestCredentials {
             token: bearer_token(headers).map(digest),
             address: peer.map(|peer| client_address(peer, headers, &self.settings.trusted_proxies)),
@@ -37,29 +48,49 @@ impl Authenticator {
 impl RequestCredentials {
     /// Returns the address as it is written to the audit log.
     pub(super) fn audit_address(&self) -> String {
-        self.address.map(|address| address.to_string()).unwrap_or_default()
+        self.address
+            .map(|address| address.to_string())
+            .unwrap_or_default()
     }
 }
 
-/// Returns the bearer token of a request, from `labkeeper-token` or else from `authorization`. The first header is for clients behind a
-/// proxy that needs `authorization` for its own password. Ignores tokens without the `lk_` prefix, because they belong to such a proxy.
+/// Returns the bearer token of a request, from `labkeeper-token` or else from `authorization`. The
+/// first header is for clients behind a proxy that needs `authorization` for its own password.
+/// Ignores tokens without the `lk_` prefix, because they belong to such a proxy.
 pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
-    let from_token_header = headers.get("labkeeper-token").and_then(|value| value.to_str().ok());
-    let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
-    let bearer = authorization.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, token)| token);
-    from_token_header.into_iter().chain(bearer).map(str::trim).find(|token| token.starts_with("lk_"))
+    let from_token_header = headers
+        .get("labkeeper-token")
+        .and_then(|value| value.to_str().ok());
+    let authorization = headers
+        .get(header::AUTHORIZATION)
+        .and_then(|value| value.to_str().ok()?.split_once(' '));
+    let bearer = authorization
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+        .map(|(_, token)| token);
+    from_token_header
+        .into_iter()
+        .chain(bearer)
+        .map(str::trim)
+        .find(|token| token.starts_with("lk_"))
 }
 
 /// Finds a token in a URL.
 pub fn find_token(url: &str) -> Option<&str> {
-    url.match_indices("lk_").find_map(|(at, _)| secret::leading_token(&url[at..]))
+    url.match_indices("lk_")
+        .find_map(|(at, _)| secret::leading_token(&url[at..]))
 }
 
-/// Determines the client's address. Each proxy appends its peer to `X-Forwarded-For`, so the list is read from the end, for as long as the
-/// entry was added by a trusted proxy.
+/// Determines the client's address. Each proxy appends its peer to `X-Forwarded-For`, so the list
+/// is read from the end, for as long as the entry was added by a trusted proxy.
 fn client_address(peer: IpAddr, headers: &HeaderMap, proxies: &[IpAddr]) -> IpAddr {
-    let parse_address = |text: &str| text.parse().or_else(|_| text.parse().map(|with_port: SocketAddr| with_port.ip())).ok();
-    let mut forwarded = header_values(headers, "x-forwarded-for").rev().map_while(parse_address);
+    let parse_address = |text: &str| {
+        text.parse()
+            .or_else(|_| text.parse().map(|with_port: SocketAddr| with_port.ip()))
+            .ok()
+    };
+    let mut forwarded = header_values(headers, "x-forwarded-for")
+        .rev()
+        .map_while(parse_address);
     let mut client = peer;
     while proxies.contains(&client)
         && let Some(previous_hop) = forwarded.next()
@@ -69,8 +100,15 @@ fn client_address(peer: IpAddr, headers: &HeaderMap, proxies: &[IpAddr]) -> IpAd
     client
 }
 
-fn header_values<'a>(headers: &'a HeaderMap, name: &'static str) -> impl DoubleEndedIterator<Item = &'a str> {
-    headers.get_all(name).into_iter().flat_map(|line| line.to_str().unwrap_or_default().split(',')).map(str::trim)
+fn header_values<'a>(
+    headers: &'a HeaderMap,
+    name: &'static str,
+) -> impl DoubleEndedIterator<Item = &'a str> {
+    headers
+        .get_all(name)
+        .into_iter()
+        .flat_map(|line| line.to_str().unwrap_or_default().split(','))
+        .map(str::trim)
 }
 
 #[cfg(test)]
@@ -78,7 +116,10 @@ mod tests {
     use super::*;
 
     fn headers(name: &'static str, value: &'static str) -> HeaderMap {
-        HeaderMap::from_iter([(header::HeaderName::from_static(name), HeaderValue::from_static(value))])
+        HeaderMap::from_iter([(
+            header::HeaderName::from_static(name),
+            HeaderValue::from_static(value),
+        )])
     }
 
     #[test]
@@ -92,7 +133,12 @@ mod tests {
             ("10.0.0.1", "[fd00::7]:4711", "fd00::7"),
         ] {
             assert_eq!(
-                client_address(peer.parse().expect("an address"), &headers("x-forwarded-for", forwarded), &proxies).to_string(),
+                client_address(
+                    peer.parse().expect("an address"),
+                    &headers("x-forwarded-for", forwarded),
+                    &proxies
+                )
+                .to_string(),
                 expected
             );
         }
@@ -100,10 +146,21 @@ mod tests {
 
     #[test]
     fn tokens_are_distinguished_from_similar_strings() {
-        assert_eq!(bearer_token(&headers("authorization", "bearer  lk_s_1 ")), Some("lk_s_1"));
-        assert_eq!(bearer_token(&headers("authorization", "Bearer of-the-institutes-proxy")), None);
+        assert_eq!(
+            bearer_token(&headers("authorization", "bearer  lk_s_1 ")),
+            Some("lk_s_1")
+        );
+        assert_eq!(
+            bearer_token(&headers("authorization", "Bearer of-the-institutes-proxy")),
+            None
+        );
         let token = secret::token();
-        assert_eq!(find_token(&format!("/api/v1/tags?selector=bulk_s_1&auth=Bearer%20{token}&x=ä")), Some(token.as_str()));
+        assert_eq!(
+            find_token(&format!(
+                "/api/v1/tags?selector=bulk_s_1&auth=Bearer%20{token}&x=ä"
+            )),
+            Some(token.as_str())
+        );
         assert_eq!(find_token("/api/v1/tags?selector=hall/tank/bulk_s_1"), None);
     }
 

@@ -1,4 +1,5 @@
-//! Callers of protocols without authentication, such as EPICS. The site configuration names the token that stands in for each of them.
+//! Callers of protocols without authentication, such as EPICS. The site configuration names the
+//! token that stands in for each of them.
 
 use super::{Authenticator, Caller};
 use crate::error::ApiError;
@@ -17,11 +18,16 @@ const CALL: &str = "EPICS put";
 pub struct DelegatedCaller(Arc<Caller>);
 
 impl Authenticator {
-    /// Authenticates a token on behalf of the client at `address`. Records nothing, so it may be called to find out a client's rights.
+    /// Authenticates a token on behalf of the client at `address`. Records nothing, so it may be
+    /// called to find out a client's rights.
     ///
     /// # Errors
     /// Fails if the token is not valid, or if there is none and the site requires authentication.
-    pub fn delegate(&self, token: Option<&str>, address: IpAddr) -> Result<DelegatedCaller, ApiError> {
+    pub fn delegate(
+        &self,
+        token: Option<&str>,
+        address: IpAddr,
+    ) -> Result<DelegatedCaller, ApiError> {
         let is_restricted = self.requires_auth();
         if self.has_stale_state() {
             return Err(self.stale_state_error());
@@ -29,12 +35,21 @@ impl Authenticator {
         let anonymous = Caller::at(address, is_restricted, CALL);
         let caller = match token {
             None if is_restricted => {
-                return Err(ApiError::new(ErrorCode::ProofNeeded, "this site requires authentication; set writes = { secret = \"NAME\" }"));
+                return Err(ApiError::new(
+                    ErrorCode::ProofNeeded,
+                    "this site requires authentication; set writes = { secret = \"NAME\" }",
+                ));
             }
             None => anonymous,
             Some(token) => {
                 let now = clock::now();
-                self.cluster.read(|machine| anonymous.authenticated(machine, machine.authenticate(&digest(token), now)?, now))?
+                self.cluster.read(|machine| {
+                    anonymous.authenticated(
+                        machine,
+                        machine.authenticate(&digest(token), now)?,
+                        now,
+                    )
+                })?
             }
         };
         Ok(DelegatedCaller(Arc::new(caller)))
@@ -44,7 +59,10 @@ impl Authenticator {
     pub fn record_delegated(&self, outcome: Result<&DelegatedCaller, ErrorCode>, address: IpAddr) {
         match outcome {
             Ok(DelegatedCaller(caller)) => {
-                caller.credential_id().filter(|_| caller.should_record_use).inspect(|id| self.events.lock().record_token_use(*id));
+                caller
+                    .credential_id()
+                    .filter(|_| caller.should_record_use)
+                    .inspect(|id| self.events.lock().record_token_use(*id));
             }
             Err(code) => self.record_denial(Caller::at(address, true, CALL).denial(CALL, code)),
         }

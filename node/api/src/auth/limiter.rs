@@ -1,4 +1,5 @@
-//! Concurrency limits per key, such as connections per address or calls per token. A key without slots uses no memory.
+//! Concurrency limits per key, such as connections per address or calls per token. A key without
+//! slots uses no memory.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -28,7 +29,10 @@ impl<K: Ord + Copy> ConcurrencyLimiter<K> {
             return None;
         }
         *counts.entry(key).or_default() += 1;
-        Some(LimiterSlot { limiter: self.clone(), key })
+        Some(LimiterSlot {
+            limiter: self.clone(),
+            key,
+        })
     }
 }
 
@@ -51,7 +55,11 @@ mod tests {
     fn limit_is_per_key_and_released_keys_are_removed() {
         let limiter = ConcurrencyLimiter::default();
         let both = [limiter.try_acquire('a', 2), limiter.try_acquire('a', 2)];
-        assert!(both.iter().all(Option::is_some) && limiter.try_acquire('a', 2).is_none() && limiter.try_acquire('b', 2).is_some());
+        assert!(
+            both.iter().all(Option::is_some)
+                && limiter.try_acquire('a', 2).is_none()
+                && limiter.try_acquire('b', 2).is_some()
+        );
         drop(both);
         assert!(limiter.0.lock().is_empty());
     }

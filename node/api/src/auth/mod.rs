@@ -1,4 +1,5 @@
-//! Authentication and authorization. Every gRPC call, HTTP API route and live socket passes through the [`Authenticator`].
+//! Authentication and authorization. Every gRPC call, HTTP API route and live socket passes through
+//! the [`Authenticator`].
 //!
 //! ```text
 //!   connection (limited until authenticated) ─► credentials (token, address) ─► required permission ─► caller ─► service
@@ -7,11 +8,12 @@
 //!                                                                  access events ─► audit log        authorized here and at commit
 //! ```
 //!
-//! The node rejects requests that its replica forbids, so unauthenticated requests cost no log entries. For operations, the state machine
-//! makes the final decision at commit. Reads are authorized only here, and again five times a second while a stream lasts.
+//! The node rejects requests that its replica forbids, so unauthenticated requests cost no log
+//! entries. For operations, the state machine makes the final decision at commit. Reads are
+//! authorized only here, and again five times a second while a stream lasts.
 //!
-//! Rate limits: this module limits concurrent calls per token, `connection` limits unauthenticated connections per address, and `throttle`
-//! limits password guesses.
+//! Rate limits: this module limits concurrent calls per token, `connection` limits unauthenticated
+//! connections per address, and `throttle` limits password guesses.
 
 mod access_events;
 mod caller;
@@ -55,13 +57,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// Maximum concurrent calls and streams per token at one node. This is a quarter of the limit on pending proposals, so that one runaway
-/// script leaves room for other clients.
+/// Maximum concurrent calls and streams per token at one node. This is a quarter of the limit on
+/// pending proposals, so that one runaway script leaves room for other clients.
 const CALLS_PER_TOKEN_MAX: usize = 1_024;
-/// How often the caller of a stream is authorized again. A check takes a microsecond. Including one heartbeat for the entry to arrive, a
-/// revocation takes effect well within a second.
+/// How often the caller of a stream is authorized again. A check takes a microsecond. Including one
+/// heartbeat for the entry to arrive, a revocation takes effect well within a second.
 const REAUTHORIZE_INTERVAL: Duration = Duration::from_millis(200);
-/// How long to try to catch up with the leader before returning a denial that is probably correct. It allows for one election.
+/// How long to try to catch up with the leader before returning a denial that is probably correct.
+/// It allows for one election.
 const DENIAL_RECHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often buffered access events are written to the log.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,7 +72,8 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// The settings in `node.toml` that describe how clients reach this node.
 #[derive(Default)]
 pub struct ListenSettings {
-    /// The host names that this node accepts, in addition to the advertised names of the site's nodes.
+    /// The host names that this node accepts, in addition to the advertised names of the site's
+    /// nodes.
     names: Vec<String>,
     trusted_proxies: Vec<IpAddr>,
     beyond_loopback: bool,
@@ -77,12 +81,17 @@ pub struct ListenSettings {
 
 impl From<&NodeConfig> for ListenSettings {
     fn from(config: &NodeConfig) -> Self {
-        let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let hostname = rustix::system::uname()
+            .nodename()
+            .to_string_lossy()
+            .into_owned();
         let own_names = [hostname, host_of(&config.advertise_http).to_owned()];
         Self {
             names: config.names.iter().cloned().chain(own_names).collect(),
             trusted_proxies: config.proxies.iter().map(IpAddr::to_canonical).collect(),
-            beyond_loopback: [config.listen_grpc, config.listen_http].iter().any(|port| !port.ip().is_loopback()),
+            beyond_loopback: [config.listen_grpc, config.listen_http]
+                .iter()
+                .any(|port| !port.ip().is_loopback()),
         }
     }
 }
@@ -112,8 +121,18 @@ pub struct AuthorizedCall {
 impl Authenticator {
     #[must_use]
     pub fn new(cluster: Cluster, settings: ListenSettings) -> Arc<Self> {
-        let (unauthenticated_connections, calls_per_token, events, caught_up, logins, oidc) = Default::default();
-        Arc::new(Self { cluster, settings, unauthenticated_connections, calls_per_token, events, caught_up, logins, oidc })
+        let (unauthenticated_connections, calls_per_token, events, caught_up, logins, oidc) =
+            Default::default();
+        Arc::new(Self {
+            cluster,
+            settings,
+            unauthenticated_connections,
+            calls_per_token,
+            events,
+            caught_up,
+            logins,
+            oidc,
+        })
     }
 
     pub const fn cluster(&self) -> &Cluster {
@@ -124,34 +143,56 @@ impl Authenticator {
         &self.settings.names
     }
 
-    /// Checks whether clients must authenticate. Also returns true if this node cannot rule that out.
+    /// Checks whether clients must authenticate. Also returns true if this node cannot rule that
+    /// out.
     pub fn requires_auth(&self) -> bool {
-        self.cluster.read(Machine::requires_auth) || self.cluster.keyring().forces_authentication() || self.has_stale_state()
+        self.cluster.read(Machine::requires_auth)
+            || self.cluster.keyring().forces_authentication()
+            || self.has_stale_state()
     }
 
     /// Checks whether the site listens beyond loopback without authentication.
     pub fn is_exposed(&self) -> bool {
-        (self.settings.beyond_loopback || self.cluster.read(Machine::is_exposed)) && !self.requires_auth()
+        (self.settings.beyond_loopback || self.cluster.read(Machine::is_exposed))
+            && !self.requires_auth()
     }
 
-    /// Checks whether the site has keys and this node's state is stale, because the node has just started or is joining. A stale replica
-    /// may still show authentication as off, or a revoked token as valid.
+    /// Checks whether the site has keys and this node's state is stale, because the node has just
+    /// started or is joining. A stale replica may still show authentication as off, or a revoked
+    /// token as valid.
     fn has_stale_state(&self) -> bool {
-        let Some(identity) = self.cluster.identity() else { return false };
-        let is_current = self.cluster.is_recovered() && self.cluster.read(|machine| machine.nodes().contains_key(&identity.node_id));
+        let Some(identity) = self.cluster.identity() else {
+            return false;
+        };
+        let is_current = self.cluster.is_recovered()
+            && self
+                .cluster
+                .read(|machine| machine.nodes().contains_key(&identity.node_id));
         !is_current && self.cluster.keyring().ca().is_some()
     }
 
     /// Authenticates and authorizes a call, and applies the per-token concurrency limit.
     ///
     /// # Errors
-    /// Fails if the caller is not authenticated, lacks the permission, or has too many calls in progress.
-    pub async fn authorize_call(self: &Arc<Self>, credentials: RequestCredentials, policy: CallPolicy) -> Result<AuthorizedCall, ApiError> {
+    /// Fails if the caller is not authenticated, lacks the permission, or has too many calls in
+    /// progress.
+    pub async fn authorize_call(
+        self: &Arc<Self>,
+        credentials: RequestCredentials,
+        policy: CallPolicy,
+    ) -> Result<AuthorizedCall, ApiError> {
         self.record_insecure_access(&credentials, &policy);
-        let caller = self.recheck_after_catch_up(|| self.authenticate_and_authorize(&credentials, &policy)).await.inspect_err(|error| {
-            let anonymous = |_| Caller::unauthenticated(&credentials);
-            self.record_denial(self.authenticate(&credentials, &policy).unwrap_or_else(anonymous).denial(policy.name, error.code));
-        })?;
+        let caller = self
+            .recheck_after_catch_up(|| self.authenticate_and_authorize(&credentials, &policy))
+            .await
+            .inspect_err(|error| {
+                let anonymous = |_| Caller::unauthenticated(&credentials);
+                self.record_denial(
+                    self.authenticate(&credentials, &policy)
+                        .unwrap_or_else(anonymous)
+                        .denial(policy.name, error.code),
+                );
+            })?;
         if caller.is_authenticated() {
             credentials.connection.mark_authenticated();
         }
@@ -160,107 +201,194 @@ impl Authenticator {
             let limit_error = || {
                 ApiError::new(
                     ErrorCode::Overloaded,
-                    format!("too many concurrent calls with this token at this node (limit {CALLS_PER_TOKEN_MAX})"),
+                    format!(
+                        "too many concurrent calls with this token at this node (limit {CALLS_PER_TOKEN_MAX})"
+                    ),
                 )
             };
-            slot = Some(self.calls_per_token.try_acquire(id, CALLS_PER_TOKEN_MAX).ok_or_else(limit_error)?);
+            slot = Some(
+                self.calls_per_token
+                    .try_acquire(id, CALLS_PER_TOKEN_MAX)
+                    .ok_or_else(limit_error)?,
+            );
             if caller.should_record_use && (policy.is_activity || !caller.has_session) {
                 self.events.lock().record_token_use(id);
             }
         }
-        Ok(AuthorizedCall { caller: Arc::new(caller), auth: self.clone(), credentials, policy, _slot: slot })
+        Ok(AuthorizedCall {
+            caller: Arc::new(caller),
+            auth: self.clone(),
+            credentials,
+            policy,
+            _slot: slot,
+        })
     }
 
-    /// Records clients that a site with authentication would reject, and tokens that were sent without TLS.
+    /// Records clients that a site with authentication would reject, and tokens that were sent
+    /// without TLS.
     fn record_insecure_access(&self, credentials: &RequestCredentials, policy: &CallPolicy) {
-        let is_anonymous =
-            credentials.token.is_none() && matches!(credentials.connection.arrival.transport, Transport::Plaintext | Transport::Tls);
-        if policy.requirement != AccessRequirement::Public && (is_anonymous || !credentials.is_private) {
-            self.events.lock().record_unauthenticated_client(credentials, policy.name, clock::now());
+        let is_anonymous = credentials.token.is_none()
+            && matches!(
+                credentials.connection.arrival.transport,
+                Transport::Plaintext | Transport::Tls
+            );
+        if policy.requirement != AccessRequirement::Public
+            && (is_anonymous || !credentials.is_private)
+        {
+            self.events.lock().record_unauthenticated_client(
+                credentials,
+                policy.name,
+                clock::now(),
+            );
         }
         if let Some(token) = credentials.token.filter(|_| !credentials.is_private) {
             self.record_exposed_token(&token, credentials);
         }
     }
 
-    fn authenticate_and_authorize(&self, credentials: &RequestCredentials, policy: &CallPolicy) -> Result<Caller, ApiError> {
+    fn authenticate_and_authorize(
+        &self,
+        credentials: &RequestCredentials,
+        policy: &CallPolicy,
+    ) -> Result<Caller, ApiError> {
         let caller = self.authenticate(credentials, policy)?;
         match &policy.requirement {
             AccessRequirement::Public => {}
             _ if !caller.is_restricted => {}
-            _ if !caller.is_authenticated() && self.cluster.identity().is_none() && self.requires_auth() => {
-                return Err(ApiError::new(ErrorCode::SetupCodeNeeded, "this node has no site yet and must be set up by its administrator"));
+            _ if !caller.is_authenticated()
+                && self.cluster.identity().is_none()
+                && self.requires_auth() =>
+            {
+                return Err(ApiError::new(
+                    ErrorCode::SetupCodeNeeded,
+                    "this node has no site yet and must be set up by its administrator",
+                ));
             }
             _ if !caller.is_authenticated() => {
-                let reason =
-                    if self.requires_auth() { "this site requires authentication" } else { "this call always requires authentication" };
-                return Err(ApiError::new(ErrorCode::ProofNeeded, format!("{}: {reason}", policy.name)));
+                let reason = if self.requires_auth() {
+                    "this site requires authentication"
+                } else {
+                    "this call always requires authentication"
+                };
+                return Err(ApiError::new(
+                    ErrorCode::ProofNeeded,
+                    format!("{}: {reason}", policy.name),
+                ));
             }
             AccessRequirement::Authenticated => {}
-            AccessRequirement::Permission(permission, target) => caller.require_permission(*permission, target)?,
+            AccessRequirement::Permission(permission, target) => {
+                caller.require_permission(*permission, target)?
+            }
             AccessRequirement::Node => {
-                return Err(ApiError::new(ErrorCode::Forbidden, format!("only the site's nodes may call {}", policy.name)));
+                return Err(ApiError::new(
+                    ErrorCode::Forbidden,
+                    format!("only the site's nodes may call {}", policy.name),
+                ));
             }
         }
         Ok(caller)
     }
 
-    fn authenticate(&self, credentials: &RequestCredentials, policy: &CallPolicy) -> Result<Caller, ApiError> {
+    fn authenticate(
+        &self,
+        credentials: &RequestCredentials,
+        policy: &CallPolicy,
+    ) -> Result<Caller, ApiError> {
         let requires_auth = self.requires_auth();
         let now = clock::now();
-        let anonymous =
-            Caller { is_restricted: requires_auth || policy.is_always_enforced, call: policy.name, ..Caller::unauthenticated(credentials) };
-        let credential = match (&credentials.connection.arrival.transport, &credentials.token) {
+        let anonymous = Caller {
+            is_restricted: requires_auth || policy.is_always_enforced,
+            call: policy.name,
+            ..Caller::unauthenticated(credentials)
+        };
+        let credential = match (
+            &credentials.connection.arrival.transport,
+            &credentials.token,
+        ) {
             (Transport::Local(user), _) => Authentication::Local(user.clone()),
             // The node that forwards the request has already authorized it.
-            (Transport::Member(_), _) if self.cluster.is_member(&credentials.connection.arrival) => {
+            (Transport::Member(_), _)
+                if self.cluster.is_member(&credentials.connection.arrival) =>
+            {
                 credentials.connection.mark_authenticated();
-                return Ok(Caller { is_restricted: false, ..anonymous });
+                return Ok(Caller {
+                    is_restricted: false,
+                    ..anonymous
+                });
             }
             // An expired token must not keep its owner from logging in.
-            (_, token) if policy.requirement == AccessRequirement::Public && (token.is_none() || policy.name != Call::WhoAmI.name()) => {
+            (_, token)
+                if policy.requirement == AccessRequirement::Public
+                    && (token.is_none() || policy.name != Call::WhoAmI.name()) =>
+            {
                 return Ok(anonymous);
             }
-            // Recovery from permanent quorum loss compares the three numbers that this call returns. No token can be checked at that time.
+            // Recovery from permanent quorum loss compares the three numbers that this call
+            // returns. No token can be checked at that time.
             _ if policy.name == Call::GetLogEnd.name() && self.has_stale_state() => {
-                return Ok(Caller { is_restricted: false, ..anonymous });
+                return Ok(Caller {
+                    is_restricted: false,
+                    ..anonymous
+                });
             }
             _ if requires_auth && self.has_stale_state() => return Err(self.stale_state_error()),
             (_, None) => return Ok(anonymous),
             (_, Some(_)) if requires_auth && !credentials.is_private => {
-                return Err(ApiError::new(ErrorCode::TokenInClear, "the token was sent without TLS, so others may have read it"));
+                return Err(ApiError::new(
+                    ErrorCode::TokenInClear,
+                    "the token was sent without TLS, so others may have read it",
+                ));
             }
-            // A site without keys has never issued a token. The token belongs to another site, so ignore it.
-            (_, Some(_)) if !requires_auth && self.cluster.keyring().ca().is_none() => return Ok(anonymous),
+            // A site without keys has never issued a token. The token belongs to another site, so
+            // ignore it.
+            (_, Some(_)) if !requires_auth && self.cluster.keyring().ca().is_none() => {
+                return Ok(anonymous);
+            }
             (_, Some(_)) if self.cluster.identity().is_none() => return Ok(anonymous),
-            (_, Some(token)) => self.cluster.read(|machine| machine.authenticate(token, now))?,
+            (_, Some(token)) => self
+                .cluster
+                .read(|machine| machine.authenticate(token, now))?,
         };
-        self.cluster.read(|machine| anonymous.authenticated(machine, credential, now))
+        self.cluster
+            .read(|machine| anonymous.authenticated(machine, credential, now))
     }
 
     fn stale_state_error(&self) -> ApiError {
         if self.cluster.is_removed() {
-            return ApiError::new(ErrorCode::NodeRemoved, "the site has removed this node, so it cannot check permissions");
+            return ApiError::new(
+                ErrorCode::NodeRemoved,
+                "the site has removed this node, so it cannot check permissions",
+            );
         }
         let message = "this node has not caught up with a quorum since it started, so it cannot check permissions; use admin.sock";
         ApiError::new(ErrorCode::NoLeader, message)
     }
 
-    /// Runs `check`. If it fails in a way that newer state could change, catches up with the leader and runs it again. A new token
-    /// therefore works at every node as soon as it is created.
-    async fn recheck_after_catch_up<T>(&self, check: impl Fn() -> Result<T, ApiError>) -> Result<T, ApiError> {
+    /// Runs `check`. If it fails in a way that newer state could change, catches up with the leader
+    /// and runs it again. A new token therefore works at every node as soon as it is created.
+    async fn recheck_after_catch_up<T>(
+        &self,
+        check: impl Fn() -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
         match check() {
-            // This replica may not know a new token yet. If it cannot catch up, return `NoLeader`, not `BadToken`, or the client would
-            // discard a valid token.
-            Err(error) if error.code == ErrorCode::BadToken => self.catch_up().await.and_then(|()| check()),
+            // This replica may not know a new token yet. If it cannot catch up, return `NoLeader`,
+            // not `BadToken`, or the client would discard a valid token.
+            Err(error) if error.code == ErrorCode::BadToken => {
+                self.catch_up().await.and_then(|()| check())
+            }
             Err(error) if matches!(error.code, ErrorCode::Forbidden | ErrorCode::NoLeader) => {
-                if timeout(DENIAL_RECHECK_TIMEOUT, self.catch_up()).await == Ok(Ok(())) { check() } else { Err(error) }
+                if timeout(DENIAL_RECHECK_TIMEOUT, self.catch_up()).await == Ok(Ok(())) {
+                    check()
+                } else {
+                    Err(error)
+                }
             }
             result => result,
         }
     }
 
-    /// Waits until this node has applied everything that was committed before the call. Concurrent callers share one read barrier.
+    /// Waits until this node has applied everything that was committed before the call. Concurrent
+    /// callers share one read barrier.
     ///
     /// # Errors
     /// Fails if no leader responds.
@@ -271,31 +399,51 @@ impl Authenticator {
             let mut caught_up = self.caught_up.lock().await;
             if caught_up.is_none_or(|sent| sent < called_at) {
                 let sent = Instant::now();
-                self.cluster.read_barrier(ReadKind::ReadIndex, until).await.ok()?;
+                self.cluster
+                    .read_barrier(ReadKind::ReadIndex, until)
+                    .await
+                    .ok()?;
                 self.cluster.wait_until_recovered().await;
                 *caught_up = Some(sent);
             }
             Some(())
         };
-        let no_leader = || ApiError::new(ErrorCode::NoLeader, "this node cannot verify your credentials because it cannot reach a leader");
-        timeout_at(until, Box::pin(barrier)).await.ok().flatten().ok_or_else(no_leader)
+        let no_leader = || {
+            ApiError::new(
+                ErrorCode::NoLeader,
+                "this node cannot verify your credentials because it cannot reach a leader",
+            )
+        };
+        timeout_at(until, Box::pin(barrier))
+            .await
+            .ok()
+            .flatten()
+            .ok_or_else(no_leader)
     }
 
-    /// Attaches the caller's identity to a command and authorizes it against this node's replica. The state machine authorizes it again at
-    /// commit.
+    /// Attaches the caller's identity to a command and authorizes it against this node's replica.
+    /// The state machine authorizes it again at commit.
     ///
     /// # Errors
     /// Fails if the caller lacks the permission.
-    pub(crate) async fn authorize_command(&self, command: LogCommand) -> Result<LogCommand, ApiError> {
+    pub(crate) async fn authorize_command(
+        &self,
+        command: LogCommand,
+    ) -> Result<LogCommand, ApiError> {
         let caller = caller();
         // At feature level 1, log entries carry no credentials and authentication is not available.
-        let Some(log_identity) = caller.log_identity().filter(|_| self.cluster.read(Machine::feature_level) > FeatureLevel::One) else {
+        let Some(log_identity) = caller
+            .log_identity()
+            .filter(|_| self.cluster.read(Machine::feature_level) > FeatureLevel::One)
+        else {
             return Ok(command);
         };
         let command = command.with_caller(log_identity);
         let check_permission = || {
             let now = clock::now();
-            Ok(self.cluster.read(|machine| machine.authorize_command(&command, now))?)
+            Ok(self
+                .cluster
+                .read(|machine| machine.authorize_command(&command, now))?)
         };
         self.recheck_after_catch_up(check_permission)
             .await
@@ -303,13 +451,20 @@ impl Authenticator {
         Ok(command)
     }
 
-    /// Checks a permission of the current caller. This is for services where the required permission depends on the request's content.
+    /// Checks a permission of the current caller. This is for services where the required
+    /// permission depends on the request's content.
     ///
     /// # Errors
     /// Fails if the caller lacks the permission. The denial is recorded.
-    pub(crate) fn require_permission(&self, permission: Permission, target: &AccessTarget) -> Result<(), ApiError> {
+    pub(crate) fn require_permission(
+        &self,
+        permission: Permission,
+        target: &AccessTarget,
+    ) -> Result<(), ApiError> {
         let caller = caller();
-        caller.require_permission(permission, target).inspect_err(|error| self.record_denial(caller.denial(caller.call, error.code)))
+        caller
+            .require_permission(permission, target)
+            .inspect_err(|error| self.record_denial(caller.denial(caller.call, error.code)))
     }
 
     /// Records a denied request for the audit log.
@@ -324,9 +479,15 @@ impl Authenticator {
     pub fn record_exposed_token(&self, token: &Digest, credentials: &RequestCredentials) {
         let id = CredentialId::from_digest(token);
         if self.cluster.read(|machine| {
-            machine.access().credentials.get(&id).is_some_and(|credential| credential.digest == *token && !credential.exposed)
+            machine
+                .access()
+                .credentials
+                .get(&id)
+                .is_some_and(|credential| credential.digest == *token && !credential.exposed)
         }) {
-            self.events.lock().record_exposed_token(id, credentials.audit_address());
+            self.events
+                .lock()
+                .record_exposed_token(id, credentials.audit_address());
         }
     }
 
@@ -335,7 +496,8 @@ impl Authenticator {
         self.events.lock().unauthenticated_clients()
     }
 
-    /// Periodically writes the buffered access events to the log. Keeps them while there is no leader. Never returns.
+    /// Periodically writes the buffered access events to the log. Keeps them while there is no
+    /// leader. Never returns.
     pub async fn flush_events_forever(&self) {
         loop {
             sleep(FLUSH_INTERVAL).await;
@@ -344,7 +506,11 @@ impl Authenticator {
             }
             let due: Vec<AccessCommand> = self.events.lock().take_due(Instant::now());
             for command in due {
-                if let Err(error) = self.cluster.propose(LogCommand::Access(command), Instant::now() + COMMIT_TIMEOUT).await {
+                if let Err(error) = self
+                    .cluster
+                    .propose(LogCommand::Access(command), Instant::now() + COMMIT_TIMEOUT)
+                    .await
+                {
                     tracing::warn!(%error, "an access event may be missing from the audit log");
                 }
             }
@@ -358,11 +524,12 @@ impl AuthorizedCall {
     /// # Errors
     /// Fails if the call would now be denied.
     pub fn reauthorize(&self) -> Result<Caller, ApiError> {
-        self.auth.authenticate_and_authorize(&self.credentials, &self.policy)
+        self.auth
+            .authenticate_and_authorize(&self.credentials, &self.policy)
     }
 
-    /// Waits until the call would be denied: the token has expired or was revoked, the permission was removed, or authentication was turned
-    /// on.
+    /// Waits until the call would be denied: the token has expired or was revoked, the permission
+    /// was removed, or authentication was turned on.
     pub async fn wait_until_denied(&self) -> ApiError {
         loop {
             sleep(REAUTHORIZE_INTERVAL).await;
@@ -372,8 +539,11 @@ impl AuthorizedCall {
         }
     }
 
-    /// Returns the size limit of the request, if it is stricter than on a site without authentication.
+    /// Returns the size limit of the request, if it is stricter than on a site without
+    /// authentication.
     pub fn request_bytes_max(&self) -> Option<usize> {
-        self.policy.bytes_max(self.caller.is_authenticated()).filter(|_| self.caller.is_restricted)
+        self.policy
+            .bytes_max(self.caller.is_authenticated())
+            .filter(|_| self.caller.is_restricted)
     }
 }

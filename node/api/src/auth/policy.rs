@@ -2,9 +2,11 @@
 
 use labkeeper_model::access::{AccessTarget, Permission};
 
-/// Maximum request size for unauthenticated clients. It fits a name and a password, or a joining node with a few hundred segments.
+/// Maximum request size for unauthenticated clients. It fits a name and a password, or a joining
+/// node with a few hundred segments.
 const UNAUTHENTICATED_BYTES_MAX: usize = 16 << 10;
-/// Maximum request size, except for site configurations, screens and imported samples. It fits the names of 10,000 alarms.
+/// Maximum request size, except for site configurations, screens and imported samples. It fits the
+/// names of 10,000 alarms.
 const AUTHENTICATED_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,15 +36,29 @@ pub struct CallPolicy {
 
 impl CallPolicy {
     pub const HEALTH: Self = Self::without_call("health", AccessRequirement::Public);
-    /// Also applies to unknown paths, so that only callers with the view permission learn that a path does not exist.
-    pub const REFLECTION: Self = Self::without_call("reflection", AccessRequirement::Permission(Permission::View, AccessTarget::Anywhere));
+    /// Also applies to unknown paths, so that only callers with the view permission learn that a
+    /// path does not exist.
+    pub const REFLECTION: Self = Self::without_call(
+        "reflection",
+        AccessRequirement::Permission(Permission::View, AccessTarget::Anywhere),
+    );
 
     /// Creates the policy of a request that is not a `Call` of this API.
     const fn without_call(name: &'static str, requirement: AccessRequirement) -> Self {
-        Self { name, requirement, is_always_enforced: false, is_activity: false, is_large: false }
+        Self {
+            name,
+            requirement,
+            is_always_enforced: false,
+            is_activity: false,
+            is_large: false,
+        }
     }
 
     pub(super) fn bytes_max(&self, is_authenticated: bool) -> Option<usize> {
-        if is_authenticated { (!self.is_large).then_some(AUTHENTICATED_BYTES_MAX) } else { Some(UNAUTHENTICATED_BYTES_MAX) }
+        if is_authenticated {
+            (!self.is_large).then_some(AUTHENTICATED_BYTES_MAX)
+        } else {
+            Some(UNAUTHENTICATED_BYTES_MAX)
+        }
     }
 }

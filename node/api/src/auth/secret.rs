@@ -1,5 +1,5 @@
-//! Generates and recognizes token strings. A token is a prefix and 256 random bits. The prefix shows its kind to users and to secret
-//! scanners.
+//! Generates and recognizes token strings. A token is a prefix and 256 random bits. The prefix
+//! shows its kind to users and to secret scanners.
 
 use ring::rand::{SystemRandom, generate};
 
@@ -27,7 +27,9 @@ pub(crate) fn ticket() -> String {
 }
 
 pub(crate) fn random() -> [u8; RANDOM_BYTES] {
-    generate(&SystemRandom::new()).expect("the kernel's random source blocks instead of failing").expose()
+    generate(&SystemRandom::new())
+        .expect("the kernel's random source blocks instead of failing")
+        .expose()
 }
 
 fn with_prefix(prefix: &str) -> String {
@@ -36,6 +38,12 @@ fn with_prefix(prefix: &str) -> String {
 
 /// Returns the API token or session token that `text` starts with, if any.
 pub(crate) fn leading_token(text: &str) -> Option<&str> {
-    let prefix = [SESSION_PREFIX, TOKEN_PREFIX].into_iter().find(|prefix| text.starts_with(prefix))?;
-    text.get(..prefix.len() + 2 * RANDOM_BYTES).filter(|token| token[prefix.len()..].bytes().all(|byte| byte.is_ascii_hexdigit()))
+    let prefix = [SESSION_PREFIX, TOKEN_PREFIX]
+        .into_iter()
+        .find(|prefix| text.starts_with(prefix))?;
+    text.get(..prefix.len() + 2 * RANDOM_BYTES).filter(|token| {
+        token[prefix.len()..]
+            .bytes()
+            .all(|byte| byte.is_ascii_hexdigit())
+    })
 }

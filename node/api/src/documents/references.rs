@@ -13,7 +13,10 @@ const NAMED_MAX: usize = 5;
 type Names = BTreeMap<TagPath, bool>;
 
 fn names(site: &SiteSpec) -> Names {
-    let mut names: Names = site.tags().map(|(path, _, tag)| (path, tag.access.is_writable())).collect();
+    let mut names: Names = site
+        .tags()
+        .map(|(path, _, tag)| (path, tag.access.is_writable()))
+        .collect();
     for (former, rename) in site.renames() {
         let is_writable = names.get(&rename.tag) == Some(&true);
         names.insert(former, is_writable);
@@ -23,23 +26,37 @@ fn names(site: &SiteSpec) -> Names {
 
 /// Describes why a document cannot use a tag in a site; `None` if it can.
 fn fault(document: &CheckedDocument, path: &TagPath, names: &Names) -> Option<String> {
-    let Some(&is_writable) = names.get(path) else { return Some(format!("{path} does not exist")) };
-    (document.written_tags.contains(path.as_str()) && !is_writable).then(|| format!("{path} is not writable"))
+    let Some(&is_writable) = names.get(path) else {
+        return Some(format!("{path} does not exist"));
+    };
+    (document.written_tags.contains(path.as_str()) && !is_writable)
+        .then(|| format!("{path} is not writable"))
 }
 
 /// Returns one message for each tag that a document names and cannot use.
 pub(super) fn warnings(document: &CheckedDocument, site: &SiteSpec) -> Vec<String> {
     let names = names(site);
-    document.tags.iter().filter_map(|text| fault(document, &TagPath::parse(text).ok()?, &names)).collect()
+    document
+        .tags
+        .iter()
+        .filter_map(|text| fault(document, &TagPath::parse(text).ok()?, &names))
+        .collect()
 }
 
-/// Returns one warning for each screen and preset that has a new fault after the site changes from `old` to `new`.
+/// Returns one warning for each screen and preset that has a new fault after the site changes from
+/// `old` to `new`.
 pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Vec<Problem> {
     if store.revisions.is_empty() {
         return vec![];
     }
     let (old, new) = (&names(old), &names(new));
-    let lost: Vec<&TagPath> = old.keys().filter(|path| new.get(*path).is_none_or(|is_writable| old[*path] && !*is_writable)).collect();
+    let lost: Vec<&TagPath> = old
+        .keys()
+        .filter(|path| {
+            new.get(*path)
+                .is_none_or(|is_writable| old[*path] && !*is_writable)
+        })
+        .collect();
     if lost.is_empty() {
         return vec![];
     }
@@ -48,14 +65,21 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
             return fault(document, &path, new).filter(|_| fault(document, &path, old).is_none());
         }
         let glob = Selector::parse(text).ok()?;
-        let is_emptied = lost.iter().any(|path| glob.matches(path)) && !new.keys().any(|path| glob.matches(path));
+        let is_emptied = lost.iter().any(|path| glob.matches(path))
+            && !new.keys().any(|path| glob.matches(path));
         is_emptied.then(|| format!("{text} matches no tag"))
     };
     let mut problems = vec![];
     for kind in DocumentKind::ALL {
         for (name, _, content) in store.list(kind) {
-            let Ok(document) = check(kind.as_str(), name, &content.text) else { continue };
-            let faults: Vec<String> = document.tags.iter().filter_map(|text| new_fault(&document, text)).collect();
+            let Ok(document) = check(kind.as_str(), name, &content.text) else {
+                continue;
+            };
+            let faults: Vec<String> = document
+                .tags
+                .iter()
+                .filter_map(|text| new_fault(&document, text))
+                .collect();
             problems.extend((!faults.is_empty()).then(|| warning(kind, name, faults)));
         }
     }

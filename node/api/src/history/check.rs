@@ -1,4 +1,5 @@
-//! Reports the size and replication lag of this node's history, and verifies that its files are readable.
+//! Reports the size and replication lag of this node's history, and verifies that its files are
+//! readable.
 
 use crate::error::ApiError;
 use crate::history::History;
@@ -17,8 +18,8 @@ use tokio::time::Instant;
 
 /// Interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of unexplained gaps (silences) that are listed. The first ones are enough for diagnosis, and the message must stay
-/// bounded.
+/// Maximum number of unexplained gaps (silences) that are listed. The first ones are enough for
+/// diagnosis, and the message must stay bounded.
 const LISTED_SILENCES_MAX: usize = 100;
 
 /// The results of a history check so far.
@@ -33,17 +34,26 @@ struct CheckProgress {
 impl CheckProgress {
     fn add(&mut self, silences: Vec<Silence>) {
         self.silence_count += silences.len() as u64;
-        let listed = silences.into_iter().take(LISTED_SILENCES_MAX - self.listed_silences.len());
-        self.listed_silences.extend(listed.map(|Silence { tag, from_ms, to_ms }| v1::HistorySilence {
-            tag,
-            from_unix_ms: from_ms,
-            to_unix_ms: to_ms,
-        }));
+        let listed = silences
+            .into_iter()
+            .take(LISTED_SILENCES_MAX - self.listed_silences.len());
+        self.listed_silences.extend(listed.map(
+            |Silence {
+                 tag,
+                 from_ms,
+                 to_ms,
+             }| v1::HistorySilence {
+                tag,
+                from_unix_ms: from_ms,
+                to_unix_ms: to_ms,
+            },
+        ));
     }
 }
 
 impl History {
-    /// Reports what history this node has. If `read` is set, also reads and verifies all of it. Stops when the receiver is dropped.
+    /// Reports what history this node has. If `read` is set, also reads and verifies all of it.
+    /// Stops when the receiver is dropped.
     ///
     /// # Errors
     /// Fails if too many history queries are running.
@@ -56,19 +66,33 @@ impl History {
             let mut last_sent = Instant::now();
             if read {
                 let recorder = history.recorder.clone();
-                progress.add(spawn_blocking(move || recorder.silences_in_memory()).await.unwrap_or_default());
+                progress.add(
+                    spawn_blocking(move || recorder.silences_in_memory())
+                        .await
+                        .unwrap_or_default(),
+                );
             }
-            let files = if read { history.recorder.files() } else { vec![] };
+            let files = if read {
+                history.recorder.files()
+            } else {
+                vec![]
+            };
             for (tier, name) in files {
-                let Ok(thread_permit) = history.threads.clone().acquire_owned().await else { return };
+                let Ok(thread_permit) = history.threads.clone().acquire_owned().await else {
+                    return;
+                };
                 let recorder = history.recorder.clone();
                 let file = name.clone();
                 let checked = spawn_blocking(move || {
                     let _thread = thread_permit;
                     // An unreadable file is not searched for gaps.
-                    recorder
-                        .verify_file(tier, &file)
-                        .and_then(|is_intact| if is_intact { recorder.silences(tier, &file).map(Some) } else { Ok(None) })
+                    recorder.verify_file(tier, &file).and_then(|is_intact| {
+                        if is_intact {
+                            recorder.silences(tier, &file).map(Some)
+                        } else {
+                            Ok(None)
+                        }
+                    })
                 });
                 match checked.await {
                     Ok(Ok(Some(silences))) => progress.add(silences),
@@ -90,11 +114,25 @@ impl History {
     }
 
     fn check_response(&self, progress: &CheckProgress) -> v1::CheckHistoryResponse {
-        let StorageUsage { samples_bytes, hours_bytes, bytes_max, bytes_per_day: bytes_a_day, from_day } =
-            self.recorder.storage_usage(day_of(clock::now().as_millis()));
+        let StorageUsage {
+            samples_bytes,
+            hours_bytes,
+            bytes_max,
+            bytes_per_day: bytes_a_day,
+            from_day,
+        } = self
+            .recorder
+            .storage_usage(day_of(clock::now().as_millis()));
         v1::CheckHistoryResponse {
             partial: !self.keeps_all(),
-            segments: self.recorder.placement().local.segments.iter().cloned().collect(),
+            segments: self
+                .recorder
+                .placement()
+                .local
+                .segments
+                .iter()
+                .cloned()
+                .collect(),
             samples_bytes,
             hours_bytes,
             bytes_max,
@@ -105,18 +143,26 @@ impl History {
             files: u32::try_from(self.recorder.files().len()).unwrap_or(u32::MAX),
             files_read: progress.files_read,
             damaged: progress.damaged.clone(),
-            sinks: self.sinks().lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect(),
+            sinks: self
+                .sinks()
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .values()
+                .cloned()
+                .collect(),
             silences: progress.silence_count,
             silent: progress.listed_silences.clone(),
         }
     }
 
-    /// Counts the records of the kept and currently owned segments that their owners have and this node lacks.
+    /// Counts the records of the kept and currently owned segments that their owners have and this
+    /// node lacks.
     fn records_behind(&self) -> u64 {
         let local = self.recorder.positions();
         let owned: Vec<_> = self.tags.cluster.read(|machine| {
-            let owned =
-                machine.ownerships().filter_map(|(segment, ownership)| Some((segment.to_owned(), ownership.epoch, ownership.owner?)));
+            let owned = machine.ownerships().filter_map(|(segment, ownership)| {
+                Some((segment.to_owned(), ownership.epoch, ownership.owner?))
+            });
             owned.collect()
         });
         let missing = |(segment, epoch, owner)| {
@@ -126,6 +172,10 @@ impl History {
             Some(next.saturating_sub(local.get(&stream).copied().unwrap_or(0)))
         };
         let placement = self.recorder.placement();
-        owned.into_iter().filter(|(segment, ..)| placement.local.keeps(segment)).filter_map(missing).sum()
+        owned
+            .into_iter()
+            .filter(|(segment, ..)| placement.local.keeps(segment))
+            .filter_map(missing)
+            .sum()
     }
 }

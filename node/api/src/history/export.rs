@@ -1,4 +1,5 @@
-//! Exports history as Parquet files: one per segment and day, or several if the day has a lot of data.
+//! Exports history as Parquet files: one per segment and day, or several if the day has a lot of
+//! data.
 
 use crate::error::ApiError;
 use crate::history::History;
@@ -27,19 +28,25 @@ struct Summary {
 }
 
 impl Summary {
-    /// Returns the last message of an incomplete export. It continues the last file, because clients take every message for a file's chunk.
+    /// Returns the last message of an incomplete export. It continues the last file, because
+    /// clients take every message for a file's chunk.
     fn into_warning(self) -> Option<Result<v1::ExportHistoryResponse, ApiError>> {
         if self.incomplete.is_empty() {
             return None;
         }
         let segments = self.incomplete.join(", ");
-        let warning =
-            format!("no complete copy of {segments} was read, so samples may be missing; export again when all nodes have caught up");
+        let warning = format!(
+            "no complete copy of {segments} was read, so samples may be missing; export again when all nodes have caught up"
+        );
         // Without a file to carry the warning, the client would conclude that nothing was recorded.
         if self.last_file.is_empty() {
             return Some(Err(ApiError::new(ErrorCode::NodeUnreachable, warning)));
         }
-        Some(Ok(v1::ExportHistoryResponse { file: self.last_file, data: vec![], warning }))
+        Some(Ok(v1::ExportHistoryResponse {
+            file: self.last_file,
+            data: vec![],
+            warning,
+        }))
     }
 }
 
@@ -48,29 +55,49 @@ impl History {
     ///
     /// # Errors
     /// See [`Self::query`]. Also fails if a glob matches no tag.
-    pub async fn export(&self, request: v1::ExportHistoryRequest) -> Result<ExportStream, ApiError> {
+    pub async fn export(
+        &self,
+        request: v1::ExportHistoryRequest,
+    ) -> Result<ExportStream, ApiError> {
         if request.segment.is_empty() && !request.passed_on && !self.keeps_all() {
             return self.route_export(request).await;
         }
         self.export_here(request).await
     }
 
-    pub(super) async fn export_here(&self, request: v1::ExportHistoryRequest) -> Result<ExportStream, ApiError> {
+    pub(super) async fn export_here(
+        &self,
+        request: v1::ExportHistoryRequest,
+    ) -> Result<ExportStream, ApiError> {
         let (selectors, segment) = (request.selectors.clone(), request.segment.clone());
         let (from_unix_ms, to_unix_ms) = (request.from_unix_ms, request.to_unix_ms);
-        let query_request = v1::QueryHistoryRequest { selectors, segment, from_unix_ms, to_unix_ms, ..Default::default() };
+        let query_request = v1::QueryHistoryRequest {
+            selectors,
+            segment,
+            from_unix_ms,
+            to_unix_ms,
+            ..Default::default()
+        };
         let mut query = self.resolve_query(&query_request, true).await?;
         if request.segment.is_empty()
             && let Some(text) = self.first_unmatched_glob(&query_request.selectors, &query.series)
         {
-            return Err(ApiError::new(ErrorCode::UnknownTag, format!("no tag matches {text}")));
+            return Err(ApiError::new(
+                ErrorCode::UnknownTag,
+                format!("no tag matches {text}"),
+            ));
         }
         // The series in a file are sorted by their full name.
         query.series.sort_by_cached_key(Series::to_string);
         let permit = self.acquire_query_slot()?;
         if !request.passed_on
             && let Some(mut peer) = self.node_with_older_samples(&query).await
-            && let Ok(response) = peer.export_history(v1::ExportHistoryRequest { passed_on: true, ..request }).await
+            && let Ok(response) = peer
+                .export_history(v1::ExportHistoryRequest {
+                    passed_on: true,
+                    ..request
+                })
+                .await
         {
             return Ok(relay_stream(response.into_inner(), permit));
         }
@@ -78,8 +105,15 @@ impl History {
         let history = self.clone();
         tokio::spawn(async move {
             let mut summary = Summary::default();
-            for series in query.series.chunk_by(|a, b| a.tag.segment() == b.tag.segment()) {
-                if history.export_segment(series, query.from_ms, query.to_ms, &mut summary, &out).await.is_none() {
+            for series in query
+                .series
+                .chunk_by(|a, b| a.tag.segment() == b.tag.segment())
+            {
+                if history
+                    .export_segment(series, query.from_ms, query.to_ms, &mut summary, &out)
+                    .await
+                    .is_none()
+                {
                     return;
                 }
             }
@@ -91,7 +125,8 @@ impl History {
         Ok(receiver)
     }
 
-    /// Exports one segment. Returns `None` if the client has stopped reading, or if the export failed and the error was sent.
+    /// Exports one segment. Returns `None` if the client has stopped reading, or if the export
+    /// failed and the error was sent.
     async fn export_segment(
         &self,
         series: &[Series],
@@ -102,14 +137,28 @@ impl History {
     ) -> Option<()> {
         let segment = series.first()?.tag.segment().to_owned();
         // A rehearsal has no other nodes, and compares its copy with none.
-        let mut is_partial = !self.tags.cluster.is_rehearsal() && !self.recorder.placement().local.complete.contains(&segment);
+        let mut is_partial = !self.tags.cluster.is_rehearsal()
+            && !self.recorder.placement().local.complete.contains(&segment);
         let context = self.segment_state(&segment);
-        let queries: Vec<QueriedTag> = series.iter().map(|series| self.recorder_query(series.clone())).collect();
-        // Skip the days before the first file, so that a request for years of history does not iterate over empty days.
-        let segments =
-            queries.iter().flat_map(|query| &query.former_names).map(|former| former.series.tag.segment()).chain([segment.as_str()]);
-        let first_day = day_of(from_ms)
-            .max(labkeeper_raft::run_blocking(|| segments.map(|segment| self.recorder.first_day(segment)).min()).unwrap_or(i64::MAX));
+        let queries: Vec<QueriedTag> = series
+            .iter()
+            .map(|series| self.recorder_query(series.clone()))
+            .collect();
+        // Skip the days before the first file, so that a request for years of history does not
+        // iterate over empty days.
+        let segments = queries
+            .iter()
+            .flat_map(|query| &query.former_names)
+            .map(|former| former.series.tag.segment())
+            .chain([segment.as_str()]);
+        let first_day = day_of(from_ms).max(
+            labkeeper_raft::run_blocking(|| {
+                segments
+                    .map(|segment| self.recorder.first_day(segment))
+                    .min()
+            })
+            .unwrap_or(i64::MAX),
+        );
         for day in first_day..=day_of(to_ms - 1) {
             let span = (from_ms.max(day * DAY_MS), to_ms.min((day + 1) * DAY_MS));
             let mut remaining = queries.clone();
@@ -125,19 +174,33 @@ impl History {
                     drop(thread_permit);
                     result
                 });
-                let (file, exported, lacks_records) = match result.await.map_err(io::Error::other).flatten() {
-                    Ok(result) => result,
-                    Err(error) => {
-                        let code = if error.kind() == io::ErrorKind::FileTooLarge { ErrorCode::TooLarge } else { ErrorCode::Internal };
-                        let _ = out.send(Err(ApiError::new(code, error.to_string()))).await;
-                        return None;
-                    }
-                };
+                let (file, exported, lacks_records) =
+                    match result.await.map_err(io::Error::other).flatten() {
+                        Ok(result) => result,
+                        Err(error) => {
+                            let code = if error.kind() == io::ErrorKind::FileTooLarge {
+                                ErrorCode::TooLarge
+                            } else {
+                                ErrorCode::Internal
+                            };
+                            let _ = out.send(Err(ApiError::new(code, error.to_string()))).await;
+                            return None;
+                        }
+                    };
                 is_partial |= lacks_records;
                 remaining.drain(..exported);
-                let name = FileName { segment: segment.clone(), day, number: file_number }.to_string();
+                let name = FileName {
+                    segment: segment.clone(),
+                    day,
+                    number: file_number,
+                }
+                .to_string();
                 for chunk in file.unwrap_or_default().chunks(CHUNK_BYTES) {
-                    let chunk = v1::ExportHistoryResponse { file: name.clone(), data: chunk.to_vec(), warning: String::new() };
+                    let chunk = v1::ExportHistoryResponse {
+                        file: name.clone(),
+                        data: chunk.to_vec(),
+                        warning: String::new(),
+                    };
                     summary.last_file.clone_from(&name);
                     send_or_abort(out, Ok(chunk)).await.then_some(())?;
                 }

@@ -1,4 +1,5 @@
-//! Streams every recorded sample to a client. The client can resume at any node from the last positions that it received.
+//! Streams every recorded sample to a client. The client can resume at any node from the last
+//! positions that it received.
 //!
 //! ```text
 //!   client's positions ─► missing records, from memory or files ─► send the samples, then the new positions ─┐
@@ -28,7 +29,8 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// Maximum concurrent followers. While it catches up, each one occupies a blocking thread and about 5 MB.
+/// Maximum concurrent followers. While it catches up, each one occupies a blocking thread and about
+/// 5 MB.
 pub(crate) const FOLLOWERS_MAX: usize = 16;
 /// Number of samples that are buffered before they are sent. This many fit into one message.
 const BUFFERED_MAX: usize = 65_536;
@@ -38,7 +40,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The response stream of a follower.
 pub type FollowStream = mpsc::Receiver<Result<v1::FollowHistoryResponse, ApiError>>;
 
-/// Maps each stream to the number of its next record, and to the time in ms up to which the earlier records have samples.
+/// Maps each stream to the number of its next record, and to the time in ms up to which the earlier
+/// records have samples.
 pub(crate) type FollowPositions = BTreeMap<StreamId, (u64, i64)>;
 
 /// A client that follows the history.
@@ -57,29 +60,47 @@ impl History {
     ///
     /// # Errors
     /// Fails if a glob is malformed or there are too many followers.
-    pub async fn follow(&self, request: &v1::FollowHistoryRequest) -> Result<FollowStream, ApiError> {
+    pub async fn follow(
+        &self,
+        request: &v1::FollowHistoryRequest,
+    ) -> Result<FollowStream, ApiError> {
         if request.segments.is_empty() && !self.keeps_all() {
             return self.route_follow(request.clone()).await;
         }
         self.follow_here(request)
     }
 
-    pub(super) fn follow_here(&self, request: &v1::FollowHistoryRequest) -> Result<FollowStream, ApiError> {
+    pub(super) fn follow_here(
+        &self,
+        request: &v1::FollowHistoryRequest,
+    ) -> Result<FollowStream, ApiError> {
         let filter = SeriesFilter::parse(&request.selectors)?;
         let limit_error = |_| {
             ApiError::new(
                 ErrorCode::Overloaded,
-                format!("too many history followers at this node (limit {FOLLOWERS_MAX}); use another node"),
+                format!(
+                    "too many history followers at this node (limit {FOLLOWERS_MAX}); use another node"
+                ),
             )
         };
-        let permit = self.followers.clone().try_acquire_owned().map_err(limit_error)?;
+        let permit = self
+            .followers
+            .clone()
+            .try_acquire_owned()
+            .map_err(limit_error)?;
         let mut positions = match request.positions.as_slice() {
             [] if request.everything => FollowPositions::new(),
             [] => labkeeper_raft::run_blocking(|| self.recorder.end_positions()),
             requested => requested
                 .iter()
                 .map(|position| {
-                    (StreamId { segment: position.segment.clone(), epoch: Epoch(position.epoch) }, (position.next, position.until_unix_ms))
+                    (
+                        StreamId {
+                            segment: position.segment.clone(),
+                            epoch: Epoch(position.epoch),
+                        },
+                        (position.next, position.until_unix_ms),
+                    )
                 })
                 .collect(),
         };
@@ -98,8 +119,12 @@ impl History {
             if let Err(error) = follower.run(positions).await
                 && error.kind() != io::ErrorKind::BrokenPipe
             {
-                let message = format!("reading the history failed: {error}; resume from the last positions");
-                let _ = follower.out.send(Err(ApiError::new(ErrorCode::Internal, message))).await;
+                let message =
+                    format!("reading the history failed: {error}; resume from the last positions");
+                let _ = follower
+                    .out
+                    .send(Err(ApiError::new(ErrorCode::Internal, message)))
+                    .await;
             }
             drop(permit);
         });
@@ -109,12 +134,13 @@ impl History {
 
 /// Converts a follower's positions to protobuf.
 pub(crate) fn to_wire(positions: &FollowPositions) -> Vec<v1::HistoryPosition> {
-    let position = |(stream, (next, until_unix_ms)): (&StreamId, &(u64, i64))| v1::HistoryPosition {
-        segment: stream.segment.clone(),
-        epoch: stream.epoch.0,
-        next: *next,
-        until_unix_ms: *until_unix_ms,
-    };
+    let position =
+        |(stream, (next, until_unix_ms)): (&StreamId, &(u64, i64))| v1::HistoryPosition {
+            segment: stream.segment.clone(),
+            epoch: stream.epoch.0,
+            next: *next,
+            until_unix_ms: *until_unix_ms,
+        };
     positions.iter().map(position).collect()
 }
 
@@ -130,7 +156,10 @@ impl HistoryFollower {
         loop {
             new_records.mark_unchanged();
             let follower = self.clone();
-            positions = spawn_blocking(move || follower.catch_up(positions)).await.map_err(io::Error::other).flatten()?;
+            positions = spawn_blocking(move || follower.catch_up(positions))
+                .await
+                .map_err(io::Error::other)
+                .flatten()?;
             tokio::select! {
                 _ = timeout(POLL_INTERVAL, new_records.changed()) => {}
                 () = self.out.closed() => return Err(io::ErrorKind::BrokenPipe.into()),
@@ -138,7 +167,11 @@ impl HistoryFollower {
         }
     }
 
-    async fn send(&self, tags: Vec<v1::TagHistory>, positions: Vec<v1::HistoryPosition>) -> io::Result<()> {
+    async fn send(
+        &self,
+        tags: Vec<v1::TagHistory>,
+        positions: Vec<v1::HistoryPosition>,
+    ) -> io::Result<()> {
         let message = v1::FollowHistoryResponse { tags, positions };
         match timeout(SEND_TIMEOUT, self.out.send(Ok(message))).await {
             Ok(Ok(())) => Ok(()),
@@ -149,8 +182,13 @@ impl HistoryFollower {
     /// Sends all available records and returns the new positions. Must run on a blocking thread.
     fn catch_up(&self, mut positions: FollowPositions) -> io::Result<FollowPositions> {
         loop {
-            let from = positions.iter().map(|(stream, (next, _))| (stream.clone(), *next)).collect();
-            let batches = self.recorder.next_batches_of(&from, |segment| self.follows(segment))?;
+            let from = positions
+                .iter()
+                .map(|(stream, (next, _))| (stream.clone(), *next))
+                .collect();
+            let batches = self
+                .recorder
+                .next_batches_of(&from, |segment| self.follows(segment))?;
             if batches.is_empty() {
                 return Ok(positions);
             }
@@ -161,33 +199,60 @@ impl HistoryFollower {
         }
     }
 
-    /// Sends the samples of one batch that match the filter. Returns the new positions of the batch's streams.
-    fn send_batch(&self, batch: &FollowBatch, positions: &FollowPositions) -> io::Result<FollowPositions> {
+    /// Sends the samples of one batch that match the filter. Returns the new positions of the
+    /// batch's streams.
+    fn send_batch(
+        &self,
+        batch: &FollowBatch,
+        positions: &FollowPositions,
+    ) -> io::Result<FollowPositions> {
         let runtime = Handle::current();
-        let acquire_thread = || runtime.block_on(self.threads.acquire()).map_err(io::Error::other);
+        let acquire_thread = || {
+            runtime
+                .block_on(self.threads.acquire())
+                .map_err(io::Error::other)
+        };
         // The client may already have the first part of a chunk that is read from a file.
-        let position_ms = batch.positions.keys().filter_map(|stream| positions.get(stream)).map(|(_, until_ms)| *until_ms).max();
+        let position_ms = batch
+            .positions
+            .keys()
+            .filter_map(|stream| positions.get(stream))
+            .map(|(_, until_ms)| *until_ms)
+            .max();
         let mut thread_permit = Some(acquire_thread()?);
         let mut buffered = vec![];
         let mut count = 0;
-        let is_wanted = |tag: &str| Series::parse(tag).is_ok_and(|series| self.filter.matches(&series));
+        let is_wanted =
+            |tag: &str| Series::parse(tag).is_ok_and(|series| self.filter.matches(&series));
         let site = self.cluster.read(|machine| machine.site().clone());
-        self.recorder.read_resumed(batch, position_ms, &site, is_wanted, |series_info, mut samples, sent| {
-            let run = sample_run(&series_info, samples.split_off(sent));
-            count += run.rows.len();
-            buffered.push((series_info.tag.to_owned(), run));
-            if count >= BUFFERED_MAX {
-                count = 0;
-                // Release the thread permit, so that other queries can run while this client reads.
-                thread_permit = None;
-                wire::batches(&std::mem::take(&mut buffered)).try_for_each(|tags| runtime.block_on(self.send(tags, vec![])))?;
-                thread_permit = Some(acquire_thread()?);
-            }
-            Ok(())
-        })?;
+        self.recorder.read_resumed(
+            batch,
+            position_ms,
+            &site,
+            is_wanted,
+            |series_info, mut samples, sent| {
+                let run = sample_run(&series_info, samples.split_off(sent));
+                count += run.rows.len();
+                buffered.push((series_info.tag.to_owned(), run));
+                if count >= BUFFERED_MAX {
+                    count = 0;
+                    // Release the thread permit, so that other queries can run while this client
+                    // reads.
+                    thread_permit = None;
+                    wire::batches(&std::mem::take(&mut buffered))
+                        .try_for_each(|tags| runtime.block_on(self.send(tags, vec![])))?;
+                    thread_permit = Some(acquire_thread()?);
+                }
+                Ok(())
+            },
+        )?;
         drop(thread_permit);
         wire::batches(&buffered).try_for_each(|tags| runtime.block_on(self.send(tags, vec![])))?;
-        let advanced: FollowPositions = batch.positions.iter().map(|(stream, next)| (stream.clone(), (*next, batch.until_ms))).collect();
+        let advanced: FollowPositions = batch
+            .positions
+            .iter()
+            .map(|(stream, next)| (stream.clone(), (*next, batch.until_ms)))
+            .collect();
         runtime.block_on(self.send(vec![], to_wire(&advanced)))?;
         Ok(advanced)
     }
@@ -195,6 +260,12 @@ impl HistoryFollower {
 
 fn sample_run(series_info: &SeriesInfo<'_>, samples: Vec<TimedValue>) -> SampleRun {
     let mut rows = Rows::default();
-    samples.into_iter().for_each(|(time_ms, value)| rows.push(time_ms, value));
-    SampleRun { unit: series_info.unit.to_owned(), kind: series_info.kind.to_owned(), rows }
+    samples
+        .into_iter()
+        .for_each(|(time_ms, value)| rows.push(time_ms, value));
+    SampleRun {
+        unit: series_info.unit.to_owned(),
+        kind: series_info.kind.to_owned(),
+        rows,
+    }
 }

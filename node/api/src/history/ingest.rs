@@ -25,7 +25,8 @@ use tokio::task::spawn_blocking;
 const SAMPLES_MAX: usize = 262_144;
 /// Maximum message size. It allows for the samples, and nearly as much again for names and texts.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
-/// How long a value stays valid if the request does not specify a time. Data loggers write at least once an hour.
+/// How long a value stays valid if the request does not specify a time. Data loggers write at least
+/// once an hour.
 const DEFAULT_HOLD_MS: i64 = HOUR_MS;
 /// How far the clock of the data source may be ahead.
 const AHEAD_MS_MAX: i64 = 10_000;
@@ -39,34 +40,81 @@ pub struct Import {
 
 impl Import {
     pub fn new(history: History, proposals: Proposals) -> Self {
-        Self { history, proposals, is_audited: false }
+        Self {
+            history,
+            proposals,
+            is_audited: false,
+        }
     }
 
-    /// Authorizes and stores one message. The caller needs the operate permission on each device in it, and on the whole site for tags that
-    /// are not configured. The whole import gets one audit entry. Replaced measurements get their own, before they are replaced.
+    /// Authorizes and stores one message. The caller needs the operate permission on each device in
+    /// it, and on the whole site for tags that are not configured. The whole import gets one audit
+    /// entry. Replaced measurements get their own, before they are replaced.
     ///
     /// # Errors
     /// Fails if the caller is not authorized. See also [`History::prepare`] and [`History::store`].
-    pub async fn import_message(&mut self, request: v1::IngestHistoryRequest) -> Result<v1::IngestHistoryResponse, ApiError> {
+    pub async fn import_message(
+        &mut self,
+        request: v1::IngestHistoryRequest,
+    ) -> Result<v1::IngestHistoryResponse, ApiError> {
         let site = self.proposals.read(|machine| machine.site().clone());
-        let device = |tag: &str| Name::new(Series::parse(tag).ok().filter(|series| site.tag(&series.tag).is_some())?.tag.device()).ok();
-        let access_target = |tag: &str| device(tag).map_or(AccessTarget::Site, |device| AccessTarget::Scope(Scope::Device(device)));
-        request
+        let device = |tag: &str| {
+            Name::new(
+                Series::parse(tag)
+                    .ok()
+                    .filter(|series| site.tag(&series.tag).is_some())?
+                    .tag
+                    .device(),
+            )
+            .ok()
+        };
+        let access_target = |tag: &str| {
+            device(tag).map_or(AccessTarget::Site, |device| {
+                AccessTarget::Scope(Scope::Device(device))
+            })
+        };
+        request.tags.iter().try_for_each(|series| {
+            self.proposals
+                .auth()
+                .require_permission(Permission::Operate, &access_target(&series.tag))
+        })?;
+        if let Some(first) = request
             .tags
-            .iter()
-            .try_for_each(|series| self.proposals.auth().require_permission(Permission::Operate, &access_target(&series.tag)))?;
-        if let Some(first) = request.tags.first().filter(|_| !self.is_audited && !request.dry_run) {
-            authorize_via_log_at(&self.proposals, Permission::Operate, access_target(&first.tag), "IngestHistory", &first.tag, "").await?;
+            .first()
+            .filter(|_| !self.is_audited && !request.dry_run)
+        {
+            authorize_via_log_at(
+                &self.proposals,
+                Permission::Operate,
+                access_target(&first.tag),
+                "IngestHistory",
+                &first.tag,
+                "",
+            )
+            .await?;
             self.is_audited = true;
         }
         let (actor, dry_run) = (caller().name(&request.actor), request.dry_run);
         let mut response = v1::IngestHistoryResponse {
-            kept_from_unix_ms: self.history.recorder.oldest_day(Tier::Samples).unwrap_or(0).max(0).saturating_mul(DAY_MS),
+            kept_from_unix_ms: self
+                .history
+                .recorder
+                .oldest_day(Tier::Samples)
+                .unwrap_or(0)
+                .max(0)
+                .saturating_mul(DAY_MS),
             coverage_applied: request.coverage.is_some(),
             compares_existing: true,
             ..Default::default()
         };
-        for mut compared in self.history.prepare(v1::IngestHistoryRequest { actor: actor.clone(), ..request }).await? {
+        for mut compared in self
+            .history
+            .prepare(v1::IngestHistoryRequest {
+                actor: actor.clone(),
+                ..request
+            })
+            .await?
+        {
             response.samples += compared.batch.samples.len() as u64;
             response.replaced += compared.overlap.replaced.len() as u64;
             response.skipped += compared.overlap.skipped.len() as u64;
@@ -75,7 +123,15 @@ impl Import {
                 continue;
             }
             if let Some((tag, text)) = compared.describe_replaced() {
-                audit_call(&self.proposals, Permission::Operate, access_target(&tag), text, tag, &actor).await?;
+                audit_call(
+                    &self.proposals,
+                    Permission::Operate,
+                    access_target(&tag),
+                    text,
+                    tag,
+                    &actor,
+                )
+                .await?;
             }
             self.history.store(compared).await?;
         }
@@ -87,14 +143,30 @@ impl History {
     /// Validates all samples of a message, and compares them with the existing history.
     ///
     /// # Errors
-    /// Fails on an unknown tag, columns of different lengths, a timestamp in the future, or a wrong unit.
-    async fn prepare(&self, request: v1::IngestHistoryRequest) -> Result<Vec<ComparedBatch>, ApiError> {
-        let (site, identity) = (self.tags.cluster.read(|machine| machine.site().clone()), self.tags.cluster.identity());
-        let me = identity.ok_or_else(|| ApiError::new(ErrorCode::NotInitialised, "this node belongs to no site yet"))?.node_id;
+    /// Fails on an unknown tag, columns of different lengths, a timestamp in the future, or a wrong
+    /// unit.
+    async fn prepare(
+        &self,
+        request: v1::IngestHistoryRequest,
+    ) -> Result<Vec<ComparedBatch>, ApiError> {
+        let (site, identity) = (
+            self.tags.cluster.read(|machine| machine.site().clone()),
+            self.tags.cluster.identity(),
+        );
+        let me = identity
+            .ok_or_else(|| {
+                ApiError::new(
+                    ErrorCode::NotInitialised,
+                    "this node belongs to no site yet",
+                )
+            })?
+            .node_id;
         let node = (me, self.tags.cluster.read(|machine| machine.node_name(me)));
         let keep_existing = request.keep_existing;
         // Parsing is slow, and must not block the async runtime's threads.
-        let batches = spawn_blocking(move || parse_batches(request, &site, &node)).await.map_err(internal_error)??;
+        let batches = spawn_blocking(move || parse_batches(request, &site, &node))
+            .await
+            .map_err(internal_error)??;
         let mut compared = vec![];
         for (batch, rollups) in batches.into_values() {
             compared.push(self.compare(batch, rollups, keep_existing).await?);
@@ -106,7 +178,15 @@ impl History {
     ///
     /// # Errors
     /// Fails if the disk cannot be written.
-    async fn store(&self, ComparedBatch { batch, rollups, overlap, .. }: ComparedBatch) -> Result<(), ApiError> {
+    async fn store(
+        &self,
+        ComparedBatch {
+            batch,
+            rollups,
+            overlap,
+            ..
+        }: ComparedBatch,
+    ) -> Result<(), ApiError> {
         // Restored history can consist of gaps alone.
         if batch.samples.is_empty() && (batch.coverage.is_none() || !overlap.skipped.is_empty()) {
             return Ok(());
@@ -115,44 +195,80 @@ impl History {
             self.recorder.import(batch).await
         } else {
             let recorder = self.recorder.clone();
-            let stored = spawn_blocking(move || recorder.import_hourly_rollups(batch, rollups, clock::now().as_millis()))
-                .await
-                .map_err(internal_error)?;
-            stored.inspect_err(|error| tracing::warn!(%error, "imported hourly rollups cannot be stored")).is_ok()
+            let stored = spawn_blocking(move || {
+                recorder.import_hourly_rollups(batch, rollups, clock::now().as_millis())
+            })
+            .await
+            .map_err(internal_error)?;
+            stored
+                .inspect_err(
+                    |error| tracing::warn!(%error, "imported hourly rollups cannot be stored"),
+                )
+                .is_ok()
         };
-        if is_stored { Ok(()) } else { Err(ApiError::new(ErrorCode::DiskFull, "the history cannot be written at this node")) }
+        if is_stored {
+            Ok(())
+        } else {
+            Err(ApiError::new(
+                ErrorCode::DiskFull,
+                "the history cannot be written at this node",
+            ))
+        }
     }
 }
 
-/// Maps each segment to its samples. For hourly rollups, it also holds the minimum, maximum and held time of each row.
+/// Maps each segment to its samples. For hourly rollups, it also holds the minimum, maximum and
+/// held time of each row.
 type Batches = BTreeMap<String, (ImportBatch, Vec<Rollup>)>;
 
 /// Validates a message and groups its samples by segment. `node` is the importing node.
-fn parse_batches(request: v1::IngestHistoryRequest, site: &SiteSpec, node: &(NodeId, String)) -> Result<Batches, ApiError> {
-    let hold_ms = i64::try_from(request.hold_ms).ok().filter(|hold| *hold > 0).unwrap_or(DEFAULT_HOLD_MS);
+fn parse_batches(
+    request: v1::IngestHistoryRequest,
+    site: &SiteSpec,
+    node: &(NodeId, String),
+) -> Result<Batches, ApiError> {
+    let hold_ms = i64::try_from(request.hold_ms)
+        .ok()
+        .filter(|hold| *hold > 0)
+        .unwrap_or(DEFAULT_HOLD_MS);
     let cause = match (request.actor.as_str(), request.source.as_str()) {
         ("", "") => "imported".to_owned(),
         (actor, "") => format!("imported by {actor}"),
         ("", source) => format!("imported from {source}"),
         (actor, source) => format!("imported by {actor} from {source}"),
     };
-    let count = request.tags.iter().map(|tag| tag.time_ms.len() / 8).sum::<usize>();
+    let count = request
+        .tags
+        .iter()
+        .map(|tag| tag.time_ms.len() / 8)
+        .sum::<usize>();
     if count > SAMPLES_MAX {
-        return Err(ApiError::new(ErrorCode::TooLarge, format!("more than {SAMPLES_MAX} samples in one message; send several")));
+        return Err(ApiError::new(
+            ErrorCode::TooLarge,
+            format!("more than {SAMPLES_MAX} samples in one message; send several"),
+        ));
     }
     let now_ms = clock::now().as_millis();
-    let coverage = request.coverage.as_ref().filter(|_| !request.tags.is_empty());
+    let coverage = request
+        .coverage
+        .as_ref()
+        .filter(|_| !request.tags.is_empty());
     let coverage = coverage
         .map(|wire| Coverage::parse(wire, now_ms + AHEAD_MS_MAX))
         .transpose()
         .map_err(|error| invalid_series("coverage", &error))?;
-    let is_hourly = coverage.is_some() && request.tags.iter().all(|tag| tag.interval_ms == HOUR_MS.unsigned_abs());
+    let is_hourly = coverage.is_some()
+        && request
+            .tags
+            .iter()
+            .all(|tag| tag.interval_ms == HOUR_MS.unsigned_abs());
     let mut batches = Batches::new();
     // Usually all samples belong to one segment, so the first batch gets the whole capacity.
     let mut buffer = Some(Vec::with_capacity(count));
     let mut numbers: BTreeMap<String, u32> = BTreeMap::new();
     for message in request.tags {
-        let series = Series::parse(&message.tag).map_err(|error| invalid_series(&message.tag, &error.to_string()))?;
+        let series = Series::parse(&message.tag)
+            .map_err(|error| invalid_series(&message.tag, &error.to_string()))?;
         let path = &series.tag;
         let batch = || {
             (
@@ -168,18 +284,29 @@ fn parse_batches(request: v1::IngestHistoryRequest, site: &SiteSpec, node: &(Nod
                 vec![],
             )
         };
-        let (batch, rollups) = batches.entry(path.segment().to_owned()).or_insert_with(batch);
+        let (batch, rollups) = batches
+            .entry(path.segment().to_owned())
+            .or_insert_with(batch);
         let next = u32::try_from(batch.tags.len()).unwrap_or(u32::MAX);
         let number = *numbers.entry(message.tag.clone()).or_insert(next);
         // Restored history keeps the unit and the type under which it was recorded.
-        let spec = site.tag(path).map(|(_, tag)| tag).filter(|_| coverage.is_none());
+        let spec = site
+            .tag(path)
+            .map(|(_, tag)| tag)
+            .filter(|_| coverage.is_none());
         check_name(site, &series, request.undeclared)?;
         let header = tag_header(spec, &series, number, &message)?;
         match batch.tags.get(number as usize) {
             // The samples of one tag may be split over several entries.
             Some(existing) if *existing == header => {}
             Some(existing) => {
-                return Err(invalid_series(&message.tag, &format!("appears twice, with units {:?} and {:?}", existing.unit, header.unit)));
+                return Err(invalid_series(
+                    &message.tag,
+                    &format!(
+                        "appears twice, with units {:?} and {:?}",
+                        existing.unit, header.unit
+                    ),
+                ));
             }
             None => batch.tags.push(header),
         }
@@ -187,14 +314,30 @@ fn parse_batches(request: v1::IngestHistoryRequest, site: &SiteSpec, node: &(Nod
         if is_hourly {
             rollups.extend(hourly_rollups(&message)?);
         } else if message.interval_ms > 0 {
-            return Err(invalid_series(&message.tag, "contains interval means, not samples"));
+            return Err(invalid_series(
+                &message.tag,
+                "contains interval means, not samples",
+            ));
         }
-        append_samples(&mut batch.samples, spec.map(|tag| tag.value_type), number, &message, now_ms)?;
-        let is_outside = |sample: &&TagSample| coverage.as_ref().is_some_and(|coverage| !coverage.period.contains(&sample.time_ms));
+        append_samples(
+            &mut batch.samples,
+            spec.map(|tag| tag.value_type),
+            number,
+            &message,
+            now_ms,
+        )?;
+        let is_outside = |sample: &&TagSample| {
+            coverage
+                .as_ref()
+                .is_some_and(|coverage| !coverage.period.contains(&sample.time_ms))
+        };
         if let Some(sample) = batch.samples[first_new_sample..].iter().find(is_outside) {
             return Err(invalid_series(
                 &message.tag,
-                &format!("has a row at {} ms since 1970, which is outside `coverage`", sample.time_ms),
+                &format!(
+                    "has a row at {} ms since 1970, which is outside `coverage`",
+                    sample.time_ms
+                ),
             ));
         }
     }
@@ -206,47 +349,116 @@ fn invalid_series(tag: &str, reason: &str) -> ApiError {
 }
 
 /// Rejects a tag that is not in the site configuration, unless the request allows that.
-fn check_name(site: &SiteSpec, Series { tag: path, .. }: &Series, undeclared: bool) -> Result<(), ApiError> {
+fn check_name(
+    site: &SiteSpec,
+    Series { tag: path, .. }: &Series,
+    undeclared: bool,
+) -> Result<(), ApiError> {
     let unknown = |message: String| Err(ApiError::new(ErrorCode::UnknownTag, message));
     if !site.segments.contains_key(path.segment()) {
-        return unknown(format!("{path}: the site has no segment {}", path.segment()));
+        return unknown(format!(
+            "{path}: the site has no segment {}",
+            path.segment()
+        ));
     }
     // Samples of a former name become the early history of the renamed tag.
-    let is_former = || site.tags().any(|(_, _, tag)| tag.was.iter().any(|former| former.tag == *path));
+    let is_former = || {
+        site.tags()
+            .any(|(_, _, tag)| tag.was.iter().any(|former| former.tag == *path))
+    };
     if site.tag(path).is_none() && !undeclared && !is_former() {
-        return unknown(format!("{path} is not a tag of this site; set `undeclared` to import it anyway"));
+        return unknown(format!(
+            "{path} is not a tag of this site; set `undeclared` to import it anyway"
+        ));
     }
     Ok(())
 }
 
-/// Builds the header of a series from the tag's configuration, or from the message if the tag is not configured.
-fn tag_header(spec: Option<&TagSpec>, series: &Series, number: u32, message: &v1::TagHistory) -> Result<TagHeader, ApiError> {
+/// Builds the header of a series from the tag's configuration, or from the message if the tag is
+/// not configured.
+fn tag_header(
+    spec: Option<&TagSpec>,
+    series: &Series,
+    number: u32,
+    message: &v1::TagHistory,
+) -> Result<TagHeader, ApiError> {
     let tag = series.name();
     let Some(spec) = spec else {
-        let kind = if message.r#type.is_empty() { "f64" } else { &message.r#type };
+        let kind = if message.r#type.is_empty() {
+            "f64"
+        } else {
+            &message.r#type
+        };
         // The footer of a history file separates its fields by tabs and line breaks.
         if kind.contains(char::is_control) {
-            return Err(invalid_series(&message.tag, &format!("{kind:?} is not a type")));
+            return Err(invalid_series(
+                &message.tag,
+                &format!("{kind:?} is not a type"),
+            ));
         }
-        return Ok(TagHeader { number, tag, unit: message.unit.clone(), kind: kind.to_owned(), every_ms: 0 });
+        return Ok(TagHeader {
+            number,
+            tag,
+            unit: message.unit.clone(),
+            kind: kind.to_owned(),
+            every_ms: 0,
+        });
     };
     if !message.unit.is_empty() && message.unit != spec.unit {
-        return Err(invalid_series(&message.tag, &format!("is in {:?}, and these samples are in {:?}", spec.unit, message.unit)));
+        return Err(invalid_series(
+            &message.tag,
+            &format!(
+                "is in {:?}, and these samples are in {:?}",
+                spec.unit, message.unit
+            ),
+        ));
     }
-    Ok(TagHeader { number, tag, unit: spec.unit.clone(), kind: spec.value_type.to_string(), every_ms: 0 })
+    Ok(TagHeader {
+        number,
+        tag,
+        unit: spec.unit.clone(),
+        kind: spec.value_type.to_string(),
+        every_ms: 0,
+    })
 }
 
 /// Parses the minimum, maximum and held time of each hourly row.
 fn hourly_rollups(message: &v1::TagHistory) -> Result<Vec<Rollup>, ApiError> {
     let columns = [&message.min, &message.max, &message.held_ms];
-    if columns.iter().any(|column| column.len() != message.time_ms.len()) {
-        return Err(invalid_series(&message.tag, "hourly rollups need `min`, `max` and `held_ms` for each row"));
+    if columns
+        .iter()
+        .any(|column| column.len() != message.time_ms.len())
+    {
+        return Err(invalid_series(
+            &message.tag,
+            "hourly rollups need `min`, `max` and `held_ms` for each row",
+        ));
     }
-    let [min, max, held_ms] = columns.map(|column| column.as_chunks::<8>().0.iter().map(|bytes| f64::from_le_bytes(*bytes)));
-    let rollups: Vec<Rollup> =
-        min.zip(max).zip(held_ms).map(|((min, max), held_ms)| Rollup { min, max, held_ms, interval_ms: HOUR_MS }).collect();
-    if rollups.iter().any(|rollup| !rollup.held_ms.is_finite() || rollup.held_ms < 0.0) {
-        return Err(invalid_series(&message.tag, "`held_ms` must be a finite number, and not negative"));
+    let [min, max, held_ms] = columns.map(|column| {
+        column
+            .as_chunks::<8>()
+            .0
+            .iter()
+            .map(|bytes| f64::from_le_bytes(*bytes))
+    });
+    let rollups: Vec<Rollup> = min
+        .zip(max)
+        .zip(held_ms)
+        .map(|((min, max), held_ms)| Rollup {
+            min,
+            max,
+            held_ms,
+            interval_ms: HOUR_MS,
+        })
+        .collect();
+    if rollups
+        .iter()
+        .any(|rollup| !rollup.held_ms.is_finite() || rollup.held_ms < 0.0)
+    {
+        return Err(invalid_series(
+            &message.tag,
+            "`held_ms` must be a finite number, and not negative",
+        ));
     }
     Ok(rollups)
 }
@@ -277,14 +489,29 @@ fn append_samples(
         if time_ms < 0 || time_ms > now_ms + AHEAD_MS_MAX {
             return Err(invalid(&format!(
                 "row {row} has the timestamp {time_ms} ms since 1970, which is {}",
-                if time_ms < 0 { "negative" } else { "in the future" }
+                if time_ms < 0 {
+                    "negative"
+                } else {
+                    "in the future"
+                }
             )));
         }
-        let quality = if has_qualities { message.quality[row] } else { 1 };
-        if v1::Quality::try_from(i32::from(quality)).map_or(true, |quality| quality == v1::Quality::Unspecified) {
-            return Err(invalid(&format!("row {row} has the invalid quality {quality}")));
+        let quality = if has_qualities {
+            message.quality[row]
+        } else {
+            1
+        };
+        if v1::Quality::try_from(i32::from(quality))
+            .map_or(true, |quality| quality == v1::Quality::Unspecified)
+        {
+            return Err(invalid(&format!(
+                "row {row} has the invalid quality {quality}"
+            )));
         }
-        let text = u32::try_from(row).ok().and_then(|row| message.text.get(&row)).cloned();
+        let text = u32::try_from(row)
+            .ok()
+            .and_then(|row| message.text.get(&row))
+            .cloned();
         let fits = match (value_type, &text) {
             (Some(ValueType::Text(_)), None) => number.is_nan(),
             (Some(ValueType::Text(_)), Some(_)) | (None, _) | (_, None) => true,
@@ -293,10 +520,16 @@ fn append_samples(
         };
         if !fits {
             let value = text.unwrap_or_else(|| number.to_string());
-            return Err(invalid(&format!("row {row} is {value:?}, which is not valid for the tag's type")));
+            return Err(invalid(&format!(
+                "row {row} is {value:?}, which is not valid for the tag's type"
+            )));
         }
         let number = Some(number).filter(|number| !number.is_nan());
-        samples.push(TagSample { tag, time_ms, value: StoredValue::from_columns(number, text, quality) });
+        samples.push(TagSample {
+            tag,
+            time_ms,
+            value: StoredValue::from_columns(number, text, quality),
+        });
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Finds the measurements that an import replaces, applies `keep_existing`, and refuses an import that would hide samples.
+//! Finds the measurements that an import replaces, applies `keep_existing`, and refuses an import
+//! that would hide samples.
 
 use super::{History, ROWS_MAX, internal_error, too_many_samples};
 use crate::error::ApiError;
@@ -27,15 +28,29 @@ impl ComparedBatch {
     /// Returns the target and the text of the audit entry, if the batch replaces measurements.
     pub(super) fn describe_replaced(&self) -> Option<(String, String)> {
         let replaced = &self.overlap.replaced;
-        let (from, to) = (format_time(replaced.first()?.0), format_time(replaced.last()?.0));
+        let (from, to) = (
+            format_time(replaced.first()?.0),
+            format_time(replaced.last()?.0),
+        );
         let numbers: BTreeSet<u32> = replaced.iter().map(|(_, number)| *number).collect();
-        let name = |number: &u32| format!("{}/{}", self.batch.segment, self.batch.tags[*number as usize].tag);
+        let name = |number: &u32| {
+            format!(
+                "{}/{}",
+                self.batch.segment, self.batch.tags[*number as usize].tag
+            )
+        };
         let names: Vec<String> = numbers.iter().take(NAMED_TAGS_MAX).map(name).collect();
-        let others = if numbers.len() > names.len() { " and others" } else { "" };
+        let others = if numbers.len() > names.len() {
+            " and others"
+        } else {
+            ""
+        };
         let (count, tags, cause) = (replaced.len(), names.join(", "), &self.batch.cause);
         Some((
             names.first()?.clone(),
-            format!("IngestHistory: replaces {count} measured samples of {tags}{others}, {from} to {to}; {cause:.200}"),
+            format!(
+                "IngestHistory: replaces {count} measured samples of {tags}{others}, {from} to {to}; {cause:.200}"
+            ),
         ))
     }
 }
@@ -48,34 +63,75 @@ impl History {
         keep_existing: bool,
     ) -> Result<ComparedBatch, ApiError> {
         self.check_import_target(&batch.segment)?;
-        let thread_permit = self.threads.clone().acquire_owned().await.map_err(internal_error)?;
+        let thread_permit = self
+            .threads
+            .clone()
+            .acquire_owned()
+            .await
+            .map_err(internal_error)?;
         let history = self.clone();
         let compare = move || -> Result<ComparedBatch, ApiError> {
             let _thread = thread_permit;
             let mut tags = vec![];
             for header in &batch.tags {
-                tags.push(history.recorder_query(Series::parse(&format!("{}/{}", batch.segment, header.tag)).map_err(internal_error)?));
+                tags.push(
+                    history.recorder_query(
+                        Series::parse(&format!("{}/{}", batch.segment, header.tag))
+                            .map_err(internal_error)?,
+                    ),
+                );
             }
-            let (context, interval_ms) = (history.segment_state(&batch.segment), rollups.first().map_or(1, |rollup| rollup.interval_ms));
-            let import = ImportComparison { tags: &tags, samples: &batch.samples, interval_ms, keep_existing, context, rows_max: ROWS_MAX };
-            let overlap = history.recorder.compare_import(&import).map_err(|_| too_many_samples())?;
+            let (context, interval_ms) = (
+                history.segment_state(&batch.segment),
+                rollups.first().map_or(1, |rollup| rollup.interval_ms),
+            );
+            let import = ImportComparison {
+                tags: &tags,
+                samples: &batch.samples,
+                interval_ms,
+                keep_existing,
+                context,
+                rows_max: ROWS_MAX,
+            };
+            let overlap = history
+                .recorder
+                .compare_import(&import)
+                .map_err(|_| too_many_samples())?;
             // Restored history has the true start of each tag.
             if batch.coverage.is_none()
                 && let Some(tag) = history.recorder.find_hiding_tag(&import, &overlap)
                 && let Some(former) = tag.former_names.first()
             {
                 let (tag, former) = (&tag.series.tag, &former.series.tag);
-                let problem = format!("{tag}: these samples would hide later ones that were imported under its former name {former}");
-                let remedy = format!("import them as {former}, or remove `was` during the import if they are from after the rename");
-                return Err(ApiError::new(ErrorCode::BadRequest, format!("{problem}, which another tag has now; {remedy}")));
+                let problem = format!(
+                    "{tag}: these samples would hide later ones that were imported under its former name {former}"
+                );
+                let remedy = format!(
+                    "import them as {former}, or remove `was` during the import if they are from after the rename"
+                );
+                return Err(ApiError::new(
+                    ErrorCode::BadRequest,
+                    format!("{problem}, which another tag has now; {remedy}"),
+                ));
             }
             let mut counts = vec![0_u64; batch.tags.len()];
-            overlap.skipped.iter().for_each(|index| counts[batch.samples[*index].tag as usize] += 1);
-            let names = batch.tags.iter().map(|header| format!("{}/{}", batch.segment, header.tag));
+            overlap
+                .skipped
+                .iter()
+                .for_each(|index| counts[batch.samples[*index].tag as usize] += 1);
+            let names = batch
+                .tags
+                .iter()
+                .map(|header| format!("{}/{}", batch.segment, header.tag));
             let skipped_by_tag = names.zip(counts).filter(|(_, count)| *count > 0).collect();
             remove(&mut batch.samples, &overlap.skipped);
             remove(&mut rollups, &overlap.skipped);
-            Ok(ComparedBatch { batch, rollups, overlap, skipped_by_tag })
+            Ok(ComparedBatch {
+                batch,
+                rollups,
+                overlap,
+                skipped_by_tag,
+            })
         };
         spawn_blocking(compare).await.map_err(internal_error)?
     }
@@ -83,5 +139,9 @@ impl History {
 
 fn remove<T>(rows: &mut Vec<T>, indexes: &BTreeSet<usize>) {
     let mut positions = 0..;
-    rows.retain(|_| positions.next().is_some_and(|position| !indexes.contains(&position)));
+    rows.retain(|_| {
+        positions
+            .next()
+            .is_some_and(|position| !indexes.contains(&position))
+    });
 }

@@ -1,6 +1,8 @@
-//! Answers queries and exports at a node that does not keep all segments. Each segment is requested from a node that keeps it.
+//! Answers queries and exports at a node that does not keep all segments. Each segment is requested
+//! from a node that keeps it.
 //!
-//! The segments are requested one after another. That keeps the result in order, and no other node waits with an unread response.
+//! The segments are requested one after another. That keeps the result in order, and no other node
+//! waits with an unread response.
 
 use super::export::ExportStream;
 use super::forward::{Responses, relay};
@@ -20,9 +22,11 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-/// The time for a connection and its TLS handshake. A node that takes longer also misses its status polls.
+/// The time for a connection and its TLS handshake. A node that takes longer also misses its status
+/// polls.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a waiting request checks that the other node still responds. It is a fifth of the interval of the status polls.
+/// How often a waiting request checks that the other node still responds. It is a fifth of the
+/// interval of the status polls.
 const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Messages are planned for 4 MB, but long texts and many gaps can exceed that.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
@@ -39,34 +43,66 @@ impl History {
         self.recorder.placement().local.keeps_all()
     }
 
-    pub(super) async fn route_query(&self, request: &v1::QueryHistoryRequest) -> Result<QueryStream, ApiError> {
+    pub(super) async fn route_query(
+        &self,
+        request: &v1::QueryHistoryRequest,
+    ) -> Result<QueryStream, ApiError> {
         let mut parts = self.split(request)?;
         let permit = self.acquire_query_slot()?;
         let mut positions = vec![];
         for part in &mut parts {
-            // Without a copy, the owner has its own recording. This node can at least report the gap.
-            let owner = self.tags.cluster.read(|machine| machine.ownership(&part.request.segment).owner);
-            part.sources.extend(owner.filter(|id| self.tags.peers.state(*id).is_some()).map(Source::Peer));
+            // Without a copy, the owner has its own recording. This node can at least report the
+            // gap.
+            let owner = self
+                .tags
+                .cluster
+                .read(|machine| machine.ownership(&part.request.segment).owner);
+            part.sources.extend(
+                owner
+                    .filter(|id| self.tags.peers.state(*id).is_some())
+                    .map(Source::Peer),
+            );
             part.sources.push(Source::Local);
             if request.positions {
                 positions.extend(self.end_at_positions(part).await?);
             }
         }
-        let header = request.positions.then(|| Ok::<_, ApiError>(v1::QueryHistoryResponse { positions, ..Default::default() }));
+        let header = request.positions.then(|| {
+            Ok::<_, ApiError>(v1::QueryHistoryResponse {
+                positions,
+                ..Default::default()
+            })
+        });
         let responses = concatenate(self.query_parts(parts)).await?;
         let (is_raw, mut rows) = (request.points_max == 0, 0_usize);
         let limit = move |message: Result<v1::QueryHistoryResponse, ApiError>| {
-            rows += message.iter().flat_map(|message| &message.tags).map(|tag| tag.quality.len()).sum::<usize>();
-            if is_raw && rows > ROWS_MAX { Err(too_many_samples()) } else { message }
+            rows += message
+                .iter()
+                .flat_map(|message| &message.tags)
+                .map(|tag| tag.quality.len())
+                .sum::<usize>();
+            if is_raw && rows > ROWS_MAX {
+                Err(too_many_samples())
+            } else {
+                message
+            }
         };
-        Ok(relay(stream::iter(header).chain(responses.map(limit)).boxed(), permit))
+        Ok(relay(
+            stream::iter(header).chain(responses.map(limit)).boxed(),
+            permit,
+        ))
     }
 
     fn query_parts(&self, parts: Vec<Part>) -> Responses<Responses<v1::QueryHistoryResponse>> {
         let history = self.clone();
         let open = move |part: Part| {
             let history = history.clone();
-            async move { history.query_any(&part.sources, &part.request).await.map(|(_, responses)| responses) }
+            async move {
+                history
+                    .query_any(&part.sources, &part.request)
+                    .await
+                    .map(|(_, responses)| responses)
+            }
         };
         stream::iter(parts).then(open).boxed()
     }
@@ -77,11 +113,28 @@ impl History {
         let filter = SeriesFilter::parse(&request.selectors)?;
         let mut segments = self.segments_for(&filter);
         // A tag of an unknown segment gets the usual error from its part.
-        segments.extend(request.selectors.iter().filter_map(|text| Some(Series::parse(text).ok()?.tag.segment().to_owned())));
+        segments.extend(
+            request
+                .selectors
+                .iter()
+                .filter_map(|text| Some(Series::parse(text).ok()?.tag.segment().to_owned())),
+        );
         let placement = self.recorder.placement();
         let part = |segment: String| {
-            let (sources, selectors) = (placement.sources(&segment), filter.texts_for(&request.selectors, &segment));
-            Part { sources, request: v1::QueryHistoryRequest { segment, selectors, to_unix_ms, positions: false, ..request.clone() } }
+            let (sources, selectors) = (
+                placement.sources(&segment),
+                filter.texts_for(&request.selectors, &segment),
+            );
+            Part {
+                sources,
+                request: v1::QueryHistoryRequest {
+                    segment,
+                    selectors,
+                    to_unix_ms,
+                    positions: false,
+                    ..request.clone()
+                },
+            }
         };
         let mut parts: Vec<Part> = segments.into_iter().map(part).collect();
         parts.sort_by_cached_key(|part| format!("{}/", part.request.segment));
@@ -89,22 +142,45 @@ impl History {
     }
 
     pub(super) fn segments_for(&self, filter: &SeriesFilter) -> Segments {
-        let mut segments: Segments = self.tags.cluster.read(|machine| machine.site().segments.keys().map(ToString::to_string).collect());
+        let mut segments: Segments = self.tags.cluster.read(|machine| {
+            machine
+                .site()
+                .segments
+                .keys()
+                .map(ToString::to_string)
+                .collect()
+        });
         segments.extend(self.recorder.placement().segments.iter().cloned());
         segments.retain(|segment| filter.may_match_in(segment));
         segments
     }
 
-    /// Returns a segment's positions, and ends its part there. The same node must then answer, because another may have fewer records.
-    async fn end_at_positions(&self, part: &mut Part) -> Result<Vec<v1::HistoryPosition>, ApiError> {
+    /// Returns a segment's positions, and ends its part there. The same node must then answer,
+    /// because another may have fewer records.
+    async fn end_at_positions(
+        &self,
+        part: &mut Part,
+    ) -> Result<Vec<v1::HistoryPosition>, ApiError> {
         let request = &mut part.request;
-        let probe = v1::QueryHistoryRequest { positions: true, passed_on: true, from_unix_ms: request.to_unix_ms - 1, ..request.clone() };
+        let probe = v1::QueryHistoryRequest {
+            positions: true,
+            passed_on: true,
+            from_unix_ms: request.to_unix_ms - 1,
+            ..request.clone()
+        };
         let (source, mut responses) = self.query_any(&part.sources, &probe).await?;
         let mut positions = responses.try_next().await?.unwrap_or_default().positions;
         positions.retain(|position| base_segment(&position.segment) == request.segment);
-        let recorded = positions.iter().filter(|position| position.segment == request.segment);
-        let until_ms = recorded.map(|position| position.until_unix_ms).max().unwrap_or(i64::MAX);
-        request.to_unix_ms = request.to_unix_ms.min(until_ms.max(request.from_unix_ms).saturating_add(1));
+        let recorded = positions
+            .iter()
+            .filter(|position| position.segment == request.segment);
+        let until_ms = recorded
+            .map(|position| position.until_unix_ms)
+            .max()
+            .unwrap_or(i64::MAX);
+        request.to_unix_ms = request
+            .to_unix_ms
+            .min(until_ms.max(request.from_unix_ms).saturating_add(1));
         part.sources = vec![source];
         Ok(positions)
     }
@@ -115,39 +191,101 @@ impl History {
         request: &v1::QueryHistoryRequest,
     ) -> Result<(Source, Responses<v1::QueryHistoryResponse>), ApiError> {
         for source in sources {
-            let Source::Peer(id) = *source else { return Ok((*source, ReceiverStream::new(self.query_here(request).await?).boxed())) };
-            let Some(mut peer) = self.connect(id).await else { continue };
-            if let Some(responses) = self.unless_unreachable(id, peer.query_history(request.clone()).boxed()).await? {
+            let Source::Peer(id) = *source else {
+                return Ok((
+                    *source,
+                    ReceiverStream::new(self.query_here(request).await?).boxed(),
+                ));
+            };
+            let Some(mut peer) = self.connect(id).await else {
+                continue;
+            };
+            if let Some(responses) = self
+                .unless_unreachable(id, peer.query_history(request.clone()).boxed())
+                .await?
+            {
                 return Ok((*source, responses));
             }
         }
         Err(no_copy(&request.segment))
     }
 
-    pub(super) async fn route_export(&self, request: v1::ExportHistoryRequest) -> Result<ExportStream, ApiError> {
-        let v1::ExportHistoryRequest { selectors, from_unix_ms, to_unix_ms, .. } = request;
-        let query = v1::QueryHistoryRequest { selectors, from_unix_ms, to_unix_ms, points_max: 1, ..Default::default() };
+    pub(super) async fn route_export(
+        &self,
+        request: v1::ExportHistoryRequest,
+    ) -> Result<ExportStream, ApiError> {
+        let v1::ExportHistoryRequest {
+            selectors,
+            from_unix_ms,
+            to_unix_ms,
+            ..
+        } = request;
+        let query = v1::QueryHistoryRequest {
+            selectors,
+            from_unix_ms,
+            to_unix_ms,
+            points_max: 1,
+            ..Default::default()
+        };
         let parts = self.split(&query)?;
         for text in &query.selectors {
             // Only the nodes that keep a segment know its removed tags.
-            let probe = v1::QueryHistoryRequest { selectors: vec![text.clone()], ..query.clone() };
+            let probe = v1::QueryHistoryRequest {
+                selectors: vec![text.clone()],
+                ..query.clone()
+            };
             let is_configured = self.first_unmatched_glob(&probe.selectors, &[]).is_none();
-            if !is_configured && self.route_query(&probe).await?.recv().await.transpose()?.is_none() {
-                return Err(ApiError::new(ErrorCode::UnknownTag, format!("no tag matches {text}")));
+            if !is_configured
+                && self
+                    .route_query(&probe)
+                    .await?
+                    .recv()
+                    .await
+                    .transpose()?
+                    .is_none()
+            {
+                return Err(ApiError::new(
+                    ErrorCode::UnknownTag,
+                    format!("no tag matches {text}"),
+                ));
             }
         }
         let (permit, history) = (self.acquire_query_slot()?, self.clone());
-        let opened = stream::iter(parts).then(move |part: Part| history.clone().export_any(part)).boxed();
+        let opened = stream::iter(parts)
+            .then(move |part: Part| history.clone().export_any(part))
+            .boxed();
         Ok(relay(concatenate(opened).await?, permit))
     }
 
-    async fn export_any(self, part: Part) -> Result<Responses<v1::ExportHistoryResponse>, ApiError> {
-        let v1::QueryHistoryRequest { selectors, from_unix_ms, to_unix_ms, segment, .. } = part.request;
-        let request = v1::ExportHistoryRequest { selectors, from_unix_ms, to_unix_ms, segment, passed_on: false };
+    async fn export_any(
+        self,
+        part: Part,
+    ) -> Result<Responses<v1::ExportHistoryResponse>, ApiError> {
+        let v1::QueryHistoryRequest {
+            selectors,
+            from_unix_ms,
+            to_unix_ms,
+            segment,
+            ..
+        } = part.request;
+        let request = v1::ExportHistoryRequest {
+            selectors,
+            from_unix_ms,
+            to_unix_ms,
+            segment,
+            passed_on: false,
+        };
         for source in part.sources {
-            let Source::Peer(id) = source else { return Ok(ReceiverStream::new(self.export_here(request).await?).boxed()) };
-            let Some(mut peer) = self.connect(id).await else { continue };
-            if let Some(responses) = self.unless_unreachable(id, peer.export_history(request.clone()).boxed()).await? {
+            let Source::Peer(id) = source else {
+                return Ok(ReceiverStream::new(self.export_here(request).await?).boxed());
+            };
+            let Some(mut peer) = self.connect(id).await else {
+                continue;
+            };
+            if let Some(responses) = self
+                .unless_unreachable(id, peer.export_history(request.clone()).boxed())
+                .await?
+            {
                 return Ok(responses);
             }
         }
@@ -156,12 +294,19 @@ impl History {
 
     /// Opens a separate connection, so that a client that reads slowly delays no other call.
     pub(super) async fn connect(&self, id: NodeId) -> Option<HistoryServiceClient<Channel>> {
-        let address = self.tags.cluster.read(|machine| machine.nodes().get(&id).map(|node| node.grpc.clone()))?;
-        let channel = timeout(CONNECT_TIMEOUT, self.tags.cluster.channel(&address)).await.ok()?.ok()?;
+        let address = self
+            .tags
+            .cluster
+            .read(|machine| machine.nodes().get(&id).map(|node| node.grpc.clone()))?;
+        let channel = timeout(CONNECT_TIMEOUT, self.tags.cluster.channel(&address))
+            .await
+            .ok()?
+            .ok()?;
         Some(HistoryServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX))
     }
 
-    /// Returns another node's responses, or `None` if it does not respond. A frozen node still accepts connections.
+    /// Returns another node's responses, or `None` if it does not respond. A frozen node still
+    /// accepts connections.
     pub(super) async fn unless_unreachable<M: Send + 'static>(
         &self,
         id: NodeId,
@@ -184,24 +329,44 @@ impl History {
         }
     }
 
-    /// Checks that this node has the measurements that an import could replace, because their replacement must be audited.
+    /// Checks that this node has the measurements that an import could replace, because their
+    /// replacement must be audited.
     pub(super) fn check_import_target(&self, segment: &str) -> Result<(), ApiError> {
         if self.keeps_all() {
             return Ok(());
         }
-        let best = self.recorder.placement().sources(segment).first().copied().ok_or_else(|| no_copy(segment))?;
-        let Source::Peer(id) = best else { return Ok(()) };
+        let best = self
+            .recorder
+            .placement()
+            .sources(segment)
+            .first()
+            .copied()
+            .ok_or_else(|| no_copy(segment))?;
+        let Source::Peer(id) = best else {
+            return Ok(());
+        };
         let name = self.tags.cluster.read(|machine| machine.node_name(id));
-        Err(ApiError::new(ErrorCode::BadRequest, format!("this node lacks the history of {segment}; send the import to {name}")))
+        Err(ApiError::new(
+            ErrorCode::BadRequest,
+            format!("this node lacks the history of {segment}; send the import to {name}"),
+        ))
     }
 }
 
-/// Joins the responses of all parts. The first part starts at once, so that its error is the error of the call.
-async fn concatenate<M: Send + 'static>(mut parts: Responses<Responses<M>>) -> Result<Responses<M>, ApiError> {
-    let Some(first) = parts.try_next().await? else { return Ok(stream::empty().boxed()) };
+/// Joins the responses of all parts. The first part starts at once, so that its error is the error
+/// of the call.
+async fn concatenate<M: Send + 'static>(
+    mut parts: Responses<Responses<M>>,
+) -> Result<Responses<M>, ApiError> {
+    let Some(first) = parts.try_next().await? else {
+        return Ok(stream::empty().boxed());
+    };
     Ok(first.chain(parts.try_flatten()).boxed())
 }
 
 pub(super) fn no_copy(segment: &str) -> ApiError {
-    ApiError::new(ErrorCode::NodeUnreachable, format!("cannot reach a node that keeps the history of {segment}"))
+    ApiError::new(
+        ErrorCode::NodeUnreachable,
+        format!("cannot reach a node that keeps the history of {segment}"),
+    )
 }

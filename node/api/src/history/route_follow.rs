@@ -1,6 +1,8 @@
-//! Follows the history at a node that does not keep all segments, by merging the streams of the nodes that keep them.
+//! Follows the history at a node that does not keep all segments, by merging the streams of the
+//! nodes that keep them.
 //!
-//! A client takes a position to cover all samples before it. The streams are therefore merged in whole batches.
+//! A client takes a position to cover all samples before it. The streams are therefore merged in
+//! whole batches.
 
 use super::follow::FollowStream;
 use super::forward::Responses;
@@ -38,12 +40,27 @@ struct MergedFollower {
 }
 
 impl History {
-    pub(super) async fn route_follow(&self, request: v1::FollowHistoryRequest) -> Result<FollowStream, ApiError> {
+    pub(super) async fn route_follow(
+        &self,
+        request: v1::FollowHistoryRequest,
+    ) -> Result<FollowStream, ApiError> {
         let filter = SeriesFilter::parse(&request.selectors)?;
         let permit = self.acquire_query_slot()?;
         let (out, receiver) = mpsc::channel(1);
-        let positions = request.positions.iter().map(|position| ((position.segment.clone(), position.epoch), position.clone())).collect();
-        let mut follower = MergedFollower { history: self.clone(), filter, request, positions, plan: Plan::new(), streams: vec![], out };
+        let positions = request
+            .positions
+            .iter()
+            .map(|position| ((position.segment.clone(), position.epoch), position.clone()))
+            .collect();
+        let mut follower = MergedFollower {
+            history: self.clone(),
+            filter,
+            request,
+            positions,
+            plan: Plan::new(),
+            streams: vec![],
+            out,
+        };
         let (plan, without_copy) = follower.choose_sources();
         if let Some(segment) = without_copy {
             return Err(no_copy(&segment));
@@ -59,11 +76,19 @@ impl History {
         Ok(receiver)
     }
 
-    async fn follow_at(&self, source: Source, request: v1::FollowHistoryRequest) -> Result<Responses<v1::FollowHistoryResponse>, ApiError> {
-        let Source::Peer(id) = source else { return Ok(ReceiverStream::new(self.follow_here(&request)?).boxed()) };
+    async fn follow_at(
+        &self,
+        source: Source,
+        request: v1::FollowHistoryRequest,
+    ) -> Result<Responses<v1::FollowHistoryResponse>, ApiError> {
+        let Source::Peer(id) = source else {
+            return Ok(ReceiverStream::new(self.follow_here(&request)?).boxed());
+        };
         let segments = request.segments.join(", ");
         let mut peer = self.connect(id).await.ok_or_else(|| no_copy(&segments))?;
-        self.unless_unreachable(id, peer.follow_history(request).boxed()).await?.ok_or_else(|| no_copy(&segments))
+        self.unless_unreachable(id, peer.follow_history(request).boxed())
+            .await?
+            .ok_or_else(|| no_copy(&segments))
     }
 }
 
@@ -86,7 +111,10 @@ impl MergedFollower {
         self.request.positions = self.positions.values().cloned().collect();
         let mut positions = vec![];
         for (source, segments) in plan.clone() {
-            let request = v1::FollowHistoryRequest { segments, ..self.request.clone() };
+            let request = v1::FollowHistoryRequest {
+                segments,
+                ..self.request.clone()
+            };
             let mut stream = self.history.follow_at(source, request).await?;
             positions.extend(stream.next().await.ok_or_else(interrupted)??.positions);
             self.streams.push(stream);
@@ -100,11 +128,17 @@ impl MergedFollower {
 
     async fn run(&mut self) -> Result<(), ApiError> {
         let positions = self.positions.values().cloned().collect();
-        self.send(v1::FollowHistoryResponse { tags: vec![], positions }).await?;
+        self.send(v1::FollowHistoryResponse {
+            tags: vec![],
+            positions,
+        })
+        .await?;
         while !self.out.is_closed() {
             let check_at = Instant::now() + CHECK_INTERVAL;
             while Instant::now() < check_at {
-                let Ok((message, index)) = timeout_at(check_at, self.next_message()).await else { break };
+                let Ok((message, index)) = timeout_at(check_at, self.next_message()).await else {
+                    break;
+                };
                 self.send_batch(message, index).await?;
             }
             // A segment without a source continues from its positions when it has one again.
@@ -129,8 +163,13 @@ impl MergedFollower {
         (message, index)
     }
 
-    /// Sends the messages of one stream up to its next positions. The other streams then get their turn.
-    async fn send_batch(&mut self, mut next: Option<Message>, index: usize) -> Result<(), ApiError> {
+    /// Sends the messages of one stream up to its next positions. The other streams then get their
+    /// turn.
+    async fn send_batch(
+        &mut self,
+        mut next: Option<Message>,
+        index: usize,
+    ) -> Result<(), ApiError> {
         loop {
             let message = next.ok_or_else(interrupted)??;
             let is_last = !message.positions.is_empty();
@@ -145,16 +184,23 @@ impl MergedFollower {
 
     async fn send(&mut self, message: v1::FollowHistoryResponse) -> Result<(), ApiError> {
         self.advance(&message.positions);
-        self.out.send_timeout(Ok(message), SEND_TIMEOUT).await.map_err(|_| interrupted())
+        self.out
+            .send_timeout(Ok(message), SEND_TIMEOUT)
+            .await
+            .map_err(|_| interrupted())
     }
 
     fn advance(&mut self, positions: &[v1::HistoryPosition]) {
         for position in positions {
-            self.positions.insert((position.segment.clone(), position.epoch), position.clone());
+            self.positions
+                .insert((position.segment.clone(), position.epoch), position.clone());
         }
     }
 }
 
 fn interrupted() -> ApiError {
-    ApiError::new(ErrorCode::NodeUnreachable, "the history stream from another node has ended; resume from the last positions")
+    ApiError::new(
+        ErrorCode::NodeUnreachable,
+        "the history stream from another node has ended; resume from the last positions",
+    )
 }

@@ -13,10 +13,14 @@ const NAME_CHARS_MAX: usize = 56;
 const LIST_BYTES_MAX: usize = 400;
 
 pub(super) fn subject(claims: &Claims) -> &str {
-    claims.get("sub").and_then(Value::as_str).unwrap_or_default()
+    claims
+        .get("sub")
+        .and_then(Value::as_str)
+        .unwrap_or_default()
 }
 
-/// Finds a claim. Dots select a nested claim, unless a claim has the whole name, as those named by a URL do.
+/// Finds a claim. Dots select a nested claim, unless a claim has the whole name, as those named by
+/// a URL do.
 pub(super) fn find<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
     claims.get(name).or_else(|| {
         let (outer, inner) = name.split_once('.')?;
@@ -27,7 +31,9 @@ pub(super) fn find<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
 /// Adds the claims of the userinfo endpoint that the ID token lacks.
 pub(super) fn merge(claims: &mut Claims, userinfo: Claims) -> Result<(), ApiError> {
     if subject(&userinfo) != subject(claims) {
-        return Err(refused("the provider's userinfo endpoint describes another account than its ID token"));
+        return Err(refused(
+            "the provider's userinfo endpoint describes another account than its ID token",
+        ));
     }
     for (name, value) in userinfo {
         claims.entry(name).or_insert(value);
@@ -37,31 +43,66 @@ pub(super) fn merge(claims: &mut Claims, userinfo: Claims) -> Result<(), ApiErro
 
 /// Returns the groups, sorted. Some providers send a single group as a text instead of a list.
 pub(super) fn groups(claims: &Claims, claim: &str) -> Vec<String> {
-    let values = find(claims, claim).map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
-    let mut groups: Vec<String> = values.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect();
+    let values = find(claims, claim).map(|value| {
+        value
+            .as_array()
+            .map_or(std::slice::from_ref(value), Vec::as_slice)
+    });
+    let mut groups: Vec<String> = values
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .map(str::to_owned)
+        .collect();
     groups.sort_unstable();
     groups.dedup();
     groups
 }
 
-/// Derives a user name from a claim: the part before any `@`, with `_` for each character that a name cannot have.
+/// Derives a user name from a claim: the part before any `@`, with `_` for each character that a
+/// name cannot have.
 pub(super) fn user_name(claims: &Claims, claim: &str) -> Result<Name, ApiError> {
     let Some(text) = find(claims, claim).and_then(Value::as_str) else {
-        return Err(refused(format!("the provider sent no claim {} for the user name; {}", quoted(claim), describe_names(claims))));
+        return Err(refused(format!(
+            "the provider sent no claim {} for the user name; {}",
+            quoted(claim),
+            describe_names(claims)
+        )));
     };
-    let local_part = text.split('@').next().unwrap_or_default().trim_start_matches(|c: char| !c.is_ascii_alphanumeric());
-    let replace = |c: char| if c.is_ascii_alphanumeric() || matches!(c, '-' | '.') { c } else { '_' };
-    let name: String = local_part.chars().take(NAME_CHARS_MAX).map(replace).collect();
-    Ok(Name::new(if name.is_empty() { "user" } else { &name }).expect("it has only the characters of a name"))
+    let local_part = text
+        .split('@')
+        .next()
+        .unwrap_or_default()
+        .trim_start_matches(|c: char| !c.is_ascii_alphanumeric());
+    let replace = |c: char| {
+        if c.is_ascii_alphanumeric() || matches!(c, '-' | '.') {
+            c
+        } else {
+            '_'
+        }
+    };
+    let name: String = local_part
+        .chars()
+        .take(NAME_CHARS_MAX)
+        .map(replace)
+        .collect();
+    Ok(Name::new(if name.is_empty() { "user" } else { &name })
+        .expect("it has only the characters of a name"))
 }
 
-/// Tells an admin which groups and claims have arrived. It shows no other value, because claims contain personal data.
+/// Tells an admin which groups and claims have arrived. It shows no other value, because claims
+/// contain personal data.
 pub(super) fn describe(claims: &Claims, groups_claim: &str) -> String {
     let claim = quoted(groups_claim);
     let about_groups = if find(claims, groups_claim).is_some() {
-        format!("the claim {claim} lists {}", list(groups(claims, groups_claim).iter()))
+        format!(
+            "the claim {claim} lists {}",
+            list(groups(claims, groups_claim).iter())
+        )
     } else if claims.contains_key("_claim_names") || claims.contains_key("hasgroups") {
-        format!("the provider left out the claim {claim}, as Entra ID does for an account with too many groups")
+        format!(
+            "the provider left out the claim {claim}, as Entra ID does for an account with too many groups"
+        )
     } else {
         format!("the provider sent no claim {claim}")
     };
@@ -83,7 +124,11 @@ fn list<'a>(texts: impl ExactSizeIterator<Item = &'a String>) -> String {
     if shown.len() < count {
         shown.push(format!("and {} more", count - shown.len()));
     }
-    if shown.is_empty() { "nothing".to_owned() } else { shown.join(", ") }
+    if shown.is_empty() {
+        "nothing".to_owned()
+    } else {
+        shown.join(", ")
+    }
 }
 
 #[cfg(test)]
@@ -98,7 +143,9 @@ mod tests {
 
     #[test]
     fn groups_may_be_nested_or_a_single_text() {
-        let claims = claims(json!({ "realm": { "roles": ["b", 7, "a", "b"] }, "https://id.test/group": "/lab/cryo" }));
+        let claims = claims(
+            json!({ "realm": { "roles": ["b", 7, "a", "b"] }, "https://id.test/group": "/lab/cryo" }),
+        );
         assert_eq!(groups(&claims, "realm.roles"), ["a", "b"]);
         assert_eq!(groups(&claims, "https://id.test/group"), ["/lab/cryo"]);
         assert!(groups(&claims, "realm").is_empty() && groups(&claims, "groups").is_empty());
@@ -108,25 +155,55 @@ mod tests {
     fn userinfo_adds_claims_only_for_the_same_account() {
         let mut token = claims(json!({ "sub": "7", "groups": ["a"] }));
         assert!(merge(&mut token, claims(json!({ "sub": "8", "name": "bob" }))).is_err());
-        merge(&mut token, claims(json!({ "sub": "7", "name": "ann", "groups": ["b"] }))).expect("the same account");
-        assert_eq!(token, claims(json!({ "sub": "7", "name": "ann", "groups": ["a"] })));
+        merge(
+            &mut token,
+            claims(json!({ "sub": "7", "name": "ann", "groups": ["b"] })),
+        )
+        .expect("the same account");
+        assert_eq!(
+            token,
+            claims(json!({ "sub": "7", "name": "ann", "groups": ["a"] }))
+        );
     }
 
     #[test]
     fn description_names_the_claims_but_shows_only_the_groups() {
         let account = claims(json!({ "email": "ann@id.test", "groups": ["a\n"] }));
-        assert_eq!(describe(&account, "groups"), r#"the claim "groups" lists "a\n"; these claims arrived: "email", "groups""#);
-        assert!(describe(&claims(json!({ "_claim_names": {} })), "groups").contains("too many groups"));
+        assert_eq!(
+            describe(&account, "groups"),
+            r#"the claim "groups" lists "a\n"; these claims arrived: "email", "groups""#
+        );
+        assert!(
+            describe(&claims(json!({ "_claim_names": {} })), "groups").contains("too many groups")
+        );
         let many: Vec<String> = (1_000..4_000).map(|number| number.to_string()).collect();
-        assert!(describe(&claims(json!({ "groups": many })), "groups").contains(r#""1049", and 2950 more"#));
+        assert!(
+            describe(&claims(json!({ "groups": many })), "groups")
+                .contains(r#""1049", and 2950 more"#)
+        );
     }
 
     #[test]
     fn name_is_the_part_before_the_domain() {
-        for (text, expected) in [("ann.lee@id.test", "ann.lee"), ("J\u{fc}rgen M", "J_rgen_M"), ("token:x", "token_x"), ("@", "user")] {
-            assert_eq!(user_name(&claims(json!({ "name": text })), "name").expect("a name").as_str(), expected);
+        for (text, expected) in [
+            ("ann.lee@id.test", "ann.lee"),
+            ("J\u{fc}rgen M", "J_rgen_M"),
+            ("token:x", "token_x"),
+            ("@", "user"),
+        ] {
+            assert_eq!(
+                user_name(&claims(json!({ "name": text })), "name")
+                    .expect("a name")
+                    .as_str(),
+                expected
+            );
         }
-        assert!(user_name(&claims(json!({ "upn": "ann" })), "name").expect_err("no claim").message.ends_with(r#"arrived: "upn""#));
+        assert!(
+            user_name(&claims(json!({ "upn": "ann" })), "name")
+                .expect_err("no claim")
+                .message
+                .ends_with(r#"arrived: "upn""#)
+        );
     }
 
     proptest! {

@@ -18,7 +18,10 @@ impl Key {
 
     fn jwk(&self) -> Jwk {
         let (x, y) = self.0.public_key().as_ref()[1..].split_at(32);
-        serde_json::from_value(json!({ "kty": "EC", "crv": "P-256", "x": BASE64.encode(x), "y": BASE64.encode(y) })).expect("a JWK")
+        serde_json::from_value(
+            json!({ "kty": "EC", "crv": "P-256", "x": BASE64.encode(x), "y": BASE64.encode(y) }),
+        )
+        .expect("a JWK")
     }
 
     /// Signs valid claims, after `changes` has replaced some of them. A null removes a claim.
@@ -27,8 +30,17 @@ impl Key {
         let mut claims = valid.as_object().expect("an object").clone();
         claims.extend(changes.as_object().expect("an object").clone());
         claims.retain(|_, value| !value.is_null());
-        let message = [json!({ "alg": algorithm }), claims.into()].map(|part| BASE64.encode(part.to_string())).join(".");
-        format!("{message}.{}", BASE64.encode(self.0.sign(&SystemRandom::new(), message.as_bytes()).expect("a signature")))
+        let message = [json!({ "alg": algorithm }), claims.into()]
+            .map(|part| BASE64.encode(part.to_string()))
+            .join(".");
+        format!(
+            "{message}.{}",
+            BASE64.encode(
+                self.0
+                    .sign(&SystemRandom::new(), message.as_bytes())
+                    .expect("a signature")
+            )
+        )
     }
 }
 
@@ -38,31 +50,59 @@ fn now_s() -> i64 {
 
 /// Returns why a token is refused, or an empty text.
 fn refusal(token: &str, keys: &[Jwk]) -> String {
-    let provider = v1::OidcProvider { issuer: "https://id.test".into(), client_id: "lab".into(), ..Default::default() };
-    validate(token, keys, &crate::oidc::provider_from_wire(provider), "n", clock::now())
-        .err()
-        .map(|error| error.message)
-        .unwrap_or_default()
+    let provider = v1::OidcProvider {
+        issuer: "https://id.test".into(),
+        client_id: "lab".into(),
+        ..Default::default()
+    };
+    validate(
+        token,
+        keys,
+        &crate::oidc::provider_from_wire(provider),
+        "n",
+        clock::now(),
+    )
+    .err()
+    .map(|error| error.message)
+    .unwrap_or_default()
 }
 
 #[test]
 fn each_wrong_or_missing_claim_is_refused() {
     let key = Key::new();
-    assert_eq!(refusal(&key.sign("ES256", &json!({ "aud": ["other", "lab"], "azp": "lab", "auth_time": null })), &[key.jwk()]), "");
-    assert_eq!(refusal(&key.sign("ES256", &json!({ "auth_time": 0 })), &[key.jwk()]), "");
+    assert_eq!(
+        refusal(
+            &key.sign(
+                "ES256",
+                &json!({ "aud": ["other", "lab"], "azp": "lab", "auth_time": null })
+            ),
+            &[key.jwk()]
+        ),
+        ""
+    );
+    assert_eq!(
+        refusal(&key.sign("ES256", &json!({ "auth_time": 0 })), &[key.jwk()]),
+        ""
+    );
     for (changes, expected) in [
         (json!({ "iss": "https://id.test/" }), "another issuer"),
         (json!({ "iss": null }), "claim: iss"),
         (json!({ "aud": "other" }), "another audience"),
         (json!({ "aud": null }), "claim: aud"),
-        (json!({ "aud": ["other", "lab"], "azp": "other" }), "another client"),
+        (
+            json!({ "aud": ["other", "lab"], "azp": "other" }),
+            "another client",
+        ),
         (json!({ "sub": null }), "claim: sub"),
         (json!({ "nonce": "m" }), "wrong nonce"),
         (json!({ "nonce": null }), "wrong nonce"),
         (json!({ "exp": now_s() - 120 }), "has expired"),
         (json!({ "exp": "never" }), "claim: exp"),
         (json!({ "nbf": now_s() + 3_600 }), "not valid yet"),
-        (json!({ "auth_time": now_s() - 3_600 }), "more than 300 s ago"),
+        (
+            json!({ "auth_time": now_s() - 3_600 }),
+            "more than 300 s ago",
+        ),
     ] {
         let message = refusal(&key.sign("ES256", &changes), &[key.jwk()]);
         assert!(message.contains(expected), "{changes}: {message}");
@@ -72,9 +112,16 @@ fn each_wrong_or_missing_claim_is_refused() {
 #[test]
 fn token_needs_the_signature_of_a_published_key() {
     let (key, other) = (Key::new(), Key::new());
-    assert_eq!(refusal(&key.sign("ES256", &json!({})), &[other.jwk(), key.jwk()]), "");
+    assert_eq!(
+        refusal(&key.sign("ES256", &json!({})), &[other.jwk(), key.jwk()]),
+        ""
+    );
     assert!(refusal(&key.sign("ES256", &json!({})), &[other.jwk()]).contains("not signed by any"));
-    for (algorithm, expected) in [("none", "unsigned"), ("HS256", "accepts only"), ("RS256", "not signed by any")] {
+    for (algorithm, expected) in [
+        ("none", "unsigned"),
+        ("HS256", "accepts only"),
+        ("RS256", "not signed by any"),
+    ] {
         let message = refusal(&key.sign(algorithm, &json!({})), &[key.jwk()]);
         assert!(message.contains(expected), "{algorithm}: {message}");
     }

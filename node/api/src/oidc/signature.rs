@@ -1,16 +1,25 @@
-//! Lets `jsonwebtoken` verify signatures with ring. Its own providers would add a second cryptography library.
+//! Lets `jsonwebtoken` verify signatures with ring. Its own providers would add a second
+//! cryptography library.
 //!
-//! Only the algorithms with public keys in [`Verifier::verify`] can succeed. A token that is unsigned, or signed with a shared secret, fails.
+//! Only the algorithms with public keys in [`Verifier::verify`] can succeed. A token that is
+//! unsigned, or signed with a shared secret, fails.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::signature::{Error, Verifier};
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
-use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use ring::signature::{
+    self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
+};
 
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
-    verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier { algorithm: *algorithm, key: key.clone() })),
+    verifier_factory: |algorithm, key| {
+        Ok(Box::new(RingVerifier {
+            algorithm: *algorithm,
+            key: key.clone(),
+        }))
+    },
     // They only serve to create keys and thumbprints.
     key_utils: KeyUtils::new_unimplemented(),
 };
@@ -35,13 +44,20 @@ impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signed: &Vec<u8>) -> Result<(), Error> {
         let rsa = |parameters: &RsaParameters| match self.key.kind() {
             // ring refuses leading zeros, which some providers write.
-            DecodingKeyKind::RsaModulusExponent { n, e } => {
-                RsaPublicKeyComponents { n: n.strip_prefix(&[0]).unwrap_or(n), e: e.as_slice() }.verify(parameters, message, signed).is_ok()
+            DecodingKeyKind::RsaModulusExponent { n, e } => RsaPublicKeyComponents {
+                n: n.strip_prefix(&[0]).unwrap_or(n),
+                e: e.as_slice(),
             }
+            .verify(parameters, message, signed)
+            .is_ok(),
             DecodingKeyKind::SecretOrDer(_) => false,
         };
         let curve = |algorithm: &'static dyn VerificationAlgorithm| {
-            self.key.try_get_as_bytes().is_ok_and(|key| UnparsedPublicKey::new(algorithm, key).verify(message, signed).is_ok())
+            self.key.try_get_as_bytes().is_ok_and(|key| {
+                UnparsedPublicKey::new(algorithm, key)
+                    .verify(message, signed)
+                    .is_ok()
+            })
         };
         let is_valid = match self.algorithm {
             _ if self.key.family() != self.algorithm.family() => false,

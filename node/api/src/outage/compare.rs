@@ -7,11 +7,14 @@ use labkeeper_machine::outage::Work;
 use labkeeper_machine::restores::RestoreRow;
 use labkeeper_machine::{Machine, Ramp, RampState, ReconcileOutcome};
 use labkeeper_model::site::{DeviceSpec, TagSpec};
-use labkeeper_model::{CommandId, CommandState, Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
+use labkeeper_model::{
+    CommandId, CommandState, Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A ramp has taken its first step after this time and two polls. It covers a write that is retried once.
+/// A ramp has taken its first step after this time and two polls. It covers a write that is retried
+/// once.
 const FIRST_STEP_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) type Samples = BTreeMap<TagPath, Sample>;
@@ -28,7 +31,11 @@ pub(super) struct Difference {
 pub(super) fn tags_to_read(machine: &Machine, work: &Work) -> BTreeSet<TagPath> {
     let mut tags = BTreeSet::new();
     for tag in machine.tags_to_check(work) {
-        if let Some((device, spec)) = machine.site().tag(&tag).filter(|(_, spec)| spec.action.is_none()) {
+        if let Some((device, spec)) = machine
+            .site()
+            .tag(&tag)
+            .filter(|(_, spec)| spec.action.is_none())
+        {
             tags.extend(readback(&tag, device, spec));
             tags.insert(tag);
         }
@@ -37,86 +44,206 @@ pub(super) fn tags_to_read(machine: &Machine, work: &Work) -> BTreeSet<TagPath> 
 }
 
 fn readback(tag: &TagPath, device: &DeviceSpec, spec: &TagSpec) -> Option<TagPath> {
-    Some(TagPath::new(&device.segment, &Name::new(tag.device()).ok()?, &spec.verify.as_ref()?.readback))
+    Some(TagPath::new(
+        &device.segment,
+        &Name::new(tag.device()).ok()?,
+        &spec.verify.as_ref()?.readback,
+    ))
 }
 
-/// Returns how the devices differ from the setpoints and ramps of work whose control was lost at `since`.
-pub(super) fn differences(machine: &Machine, work: &Work, since: Timestamp, samples: &Samples) -> Vec<Difference> {
-    let written =
-        machine.commands_of(work).into_iter().filter_map(|(tag, command)| difference(machine, &tag, Some(command), since, samples));
-    written.chain(machine.equal_rows_of(work).iter().filter_map(|row| equal_row_difference(machine, row, since, samples))).collect()
+/// Returns how the devices differ from the setpoints and ramps of work whose control was lost at
+/// `since`.
+pub(super) fn differences(
+    machine: &Machine,
+    work: &Work,
+    since: Timestamp,
+    samples: &Samples,
+) -> Vec<Difference> {
+    let written = machine
+        .commands_of(work)
+        .into_iter()
+        .filter_map(|(tag, command)| difference(machine, &tag, Some(command), since, samples));
+    written
+        .chain(
+            machine
+                .equal_rows_of(work)
+                .iter()
+                .filter_map(|row| equal_row_difference(machine, row, since, samples)),
+        )
+        .collect()
 }
 
 fn usable_sample(samples: &Samples, tag: &TagPath) -> Option<Sample> {
-    samples.get(tag).filter(|sample| matches!(sample.quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange))).cloned()
+    samples
+        .get(tag)
+        .filter(|sample| {
+            matches!(
+                sample.quality,
+                Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
+            )
+        })
+        .cloned()
 }
 
 fn with_unit(value: &Value, spec: &TagSpec) -> String {
     format!("{value} {}", spec.unit).trim_end().to_owned()
 }
 
-/// Compares a row with the tag's own reading, as the restore's review did. The tag may have been set at the device, and have no setpoint.
-fn equal_row_difference(machine: &Machine, row: &RestoreRow, since: Timestamp, samples: &Samples) -> Option<Difference> {
-    if machine.setpoint(&row.tag).is_some_and(|setpoint| setpoint.revision != row.revision) {
+/// Compares a row with the tag's own reading, as the restore's review did. The tag may have been
+/// set at the device, and have no setpoint.
+fn equal_row_difference(
+    machine: &Machine,
+    row: &RestoreRow,
+    since: Timestamp,
+    samples: &Samples,
+) -> Option<Difference> {
+    if machine
+        .setpoint(&row.tag)
+        .is_some_and(|setpoint| setpoint.revision != row.revision)
+    {
         return difference(machine, &row.tag, None, since, samples);
     }
-    let (_, spec) = machine.site().tag(&row.tag).filter(|(_, spec)| spec.access.is_readable() && spec.setpoint_alarm)?;
+    let (_, spec) = machine
+        .site()
+        .tag(&row.tag)
+        .filter(|(_, spec)| spec.access.is_readable() && spec.setpoint_alarm)?;
     let actual = usable_sample(samples, &row.tag).and_then(|sample| sample.value);
-    if actual.as_ref().is_some_and(|actual| is_equal(&row.tag, spec, &row.value, actual)) {
+    if actual
+        .as_ref()
+        .is_some_and(|actual| is_equal(&row.tag, spec, &row.value, actual))
+    {
         return None;
     }
-    Some(Difference { tag: row.tag.clone(), expected: with_unit(&row.value, spec), actual: actual.map(|actual| with_unit(&actual, spec)) })
+    Some(Difference {
+        tag: row.tag.clone(),
+        expected: with_unit(&row.value, spec),
+        actual: actual.map(|actual| with_unit(&actual, spec)),
+    })
 }
 
-fn difference(machine: &Machine, tag: &TagPath, command: Option<CommandId>, since: Timestamp, samples: &Samples) -> Option<Difference> {
-    let (device, spec) = machine.site().tag(tag).filter(|(device, _)| !capabilities(device).is_program)?;
+fn difference(
+    machine: &Machine,
+    tag: &TagPath,
+    command: Option<CommandId>,
+    since: Timestamp,
+    samples: &Samples,
+) -> Option<Difference> {
+    let (device, spec) = machine
+        .site()
+        .tag(tag)
+        .filter(|(device, _)| !capabilities(device).is_program)?;
     let setpoint = machine.setpoint(tag)?;
     let usable = |tag: &TagPath| usable_sample(samples, tag);
     let show = |value: &Value| with_unit(value, spec);
-    let differs = |expected: String, actual: Option<String>| Some(Difference { tag: tag.clone(), expected, actual });
+    let differs = |expected: String, actual: Option<String>| {
+        Some(Difference {
+            tag: tag.clone(),
+            expected,
+            actual,
+        })
+    };
     let readback = readback(tag, device, spec).unwrap_or_else(|| tag.clone());
 
-    if let Some(ramp) = machine.ramp(tag).filter(|ramp| Some(ramp.command) == command && ramp.state == RampState::Ramping) {
-        let expected = format!("on its way from {} to {}", show(&ramp.start.as_ref()?.0), show(&ramp.target));
-        let position = usable(if spec.access.is_readable() { tag } else { &readback }).and_then(|sample| sample.value);
-        let Some(position) = position else { return differs(expected, None) };
-        if may_have_been_made_safe(machine, tag, since, &|read| usable(read).and_then(|sample| sample.value)) {
-            return differs(expected, Some(format!("at its safe value {}", show(&position))));
+    if let Some(ramp) = machine
+        .ramp(tag)
+        .filter(|ramp| Some(ramp.command) == command && ramp.state == RampState::Ramping)
+    {
+        let expected = format!(
+            "on its way from {} to {}",
+            show(&ramp.start.as_ref()?.0),
+            show(&ramp.target)
+        );
+        let position = usable(if spec.access.is_readable() {
+            tag
+        } else {
+            &readback
+        })
+        .and_then(|sample| sample.value);
+        let Some(position) = position else {
+            return differs(expected, None);
+        };
+        if may_have_been_made_safe(machine, tag, since, &|read| {
+            usable(read).and_then(|sample| sample.value)
+        }) {
+            return differs(
+                expected,
+                Some(format!("at its safe value {}", show(&position))),
+            );
         }
         let name = Name::new(tag.tag()).ok()?;
-        let tolerance = spec.verification(&name, &ramp.target)?.tolerance.max(spec.verification(&name, &position)?.tolerance);
-        let step = if spec.value_type.is_integer() { spec.scale.abs() } else { 0.0 };
+        let tolerance = spec
+            .verification(&name, &ramp.target)?
+            .tolerance
+            .max(spec.verification(&name, &position)?.tolerance);
+        let step = if spec.value_type.is_integer() {
+            spec.scale.abs()
+        } else {
+            0.0
+        };
         // A separate readback can lag by any amount, so it does not show where the ramp was.
-        let is_lost = spec.access.is_readable() && has_left_ramp(ramp, position.as_f64()?, tolerance.max(step), since, device.poll)?;
-        return if is_lost { differs(expected, Some(show(&position))) } else { None };
+        let is_lost = spec.access.is_readable()
+            && has_left_ramp(
+                ramp,
+                position.as_f64()?,
+                tolerance.max(step),
+                since,
+                device.poll,
+            )?;
+        return if is_lost {
+            differs(expected, Some(show(&position)))
+        } else {
+            None
+        };
     }
     // Such a tag is declared to change by itself, so it would pause the work at every failover.
     if !spec.setpoint_alarm {
         return None;
     }
-    // A failed attempt to set the value again must not hide its loss. The work itself knows the outcome of its own command.
-    let has_failed =
-        matches!(setpoint.state, CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired | CommandState::Unknown);
+    // A failed attempt to set the value again must not hide its loss. The work itself knows the
+    // outcome of its own command.
+    let has_failed = matches!(
+        setpoint.state,
+        CommandState::Failed
+            | CommandState::VerifyFailed
+            | CommandState::Expired
+            | CommandState::Unknown
+    );
     if has_failed && Some(setpoint.command_id) != command {
-        return differs(show(&setpoint.value), Some(format!("unconfirmed ({})", setpoint.state)));
+        return differs(
+            show(&setpoint.value),
+            Some(format!("unconfirmed ({})", setpoint.state)),
+        );
     }
     let verified = VerifiedSetpoint::of(machine, tag)?;
     if usable(&readback).is_none() {
         return differs(show(&setpoint.value), None);
     }
     // A tag that is ramped to its safe value still reads as its setpoint at first.
-    let is_made_safe = machine.drift(tag).is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
-    let loss = verified.loss(usable).or_else(|| verified.loss(|_| None).filter(|_| is_made_safe))?;
+    let is_made_safe = machine
+        .drift(tag)
+        .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
+    let loss = verified
+        .loss(usable)
+        .or_else(|| verified.loss(|_| None).filter(|_| is_made_safe))?;
     differs(show(&setpoint.value), Some(show(&loss.actual)))
 }
 
-/// Returns whether a device is outside the range of a ramp, or back at its start. The steps of a ramp are not replicated, and can be
-/// slower than its rate, so its exact position is not known.
-fn has_left_ramp(ramp: &Ramp, position: f64, tolerance: f64, since: Timestamp, poll: Duration) -> Option<bool> {
+/// Returns whether a device is outside the range of a ramp, or back at its start. The steps of a
+/// ramp are not replicated, and can be slower than its rate, so its exact position is not known.
+fn has_left_ramp(
+    ramp: &Ramp,
+    position: f64,
+    tolerance: f64,
+    since: Timestamp,
+    poll: Duration,
+) -> Option<bool> {
     let (start, started) = ramp.start.as_ref()?;
     let (start, target) = (start.as_f64()?, ramp.target.as_f64()?);
-    let is_outside = position < start.min(target) - tolerance || position > start.max(target) + tolerance;
-    let moving = since.saturating_since(*started).saturating_sub(FIRST_STEP_WITHIN.saturating_add(poll.saturating_mul(2)));
+    let is_outside =
+        position < start.min(target) - tolerance || position > start.max(target) + tolerance;
+    let moving = since
+        .saturating_since(*started)
+        .saturating_sub(FIRST_STEP_WITHIN.saturating_add(poll.saturating_mul(2)));
     let distance = (moving.as_secs_f64() * ramp.rate_per_s).min((target - start).abs());
     Some(is_outside || (distance > 2.0 * tolerance && (position - start).abs() <= tolerance))
 }
@@ -129,25 +256,69 @@ mod tests {
     use labkeeper_model::site::{Access, SegmentSpec, SiteSpec, ValueType};
     use std::sync::Arc;
 
-    /// Compares the row "pump = 1" with a reading. A user has set `setpoint` since the restore started.
-    fn pump_difference(setpoint: Option<f64>, setpoint_alarm: bool, reading: Option<f64>) -> Option<Difference> {
-        let (name, tag) = (|text: &str| Name::new(text).expect("a name"), TagPath::parse("a/d/pump").expect("a path"));
-        let spec = TagSpec { access: Access::ReadWrite, value_type: ValueType::F64, setpoint_alarm, ..TagSpec::default() };
-        let device = DeviceSpec { segment: name("a"), tags: [(name("pump"), spec)].into_iter().collect(), ..DeviceSpec::default() };
+    /// Compares the row "pump = 1" with a reading. A user has set `setpoint` since the restore
+    /// started.
+    fn pump_difference(
+        setpoint: Option<f64>,
+        setpoint_alarm: bool,
+        reading: Option<f64>,
+    ) -> Option<Difference> {
+        let (name, tag) = (
+            |text: &str| Name::new(text).expect("a name"),
+            TagPath::parse("a/d/pump").expect("a path"),
+        );
+        let spec = TagSpec {
+            access: Access::ReadWrite,
+            value_type: ValueType::F64,
+            setpoint_alarm,
+            ..TagSpec::default()
+        };
+        let device = DeviceSpec {
+            segment: name("a"),
+            tags: [(name("pump"), spec)].into_iter().collect(),
+            ..DeviceSpec::default()
+        };
         let site = SiteSpec {
             segments: [(name("a"), SegmentSpec::default())].into(),
             devices: [(name("d"), device)].into(),
             ..SiteSpec::default()
         };
-        let mut dump = Dump { site: Arc::new(site), ..Dump::default() };
+        let mut dump = Dump {
+            site: Arc::new(site),
+            ..Dump::default()
+        };
         if let Some(value) = setpoint.map(Value::F64) {
             let (command_id, actor, reason) = (CommandId([1; 16]), "ann".to_owned(), String::new());
-            let setpoint = Setpoint { value, revision: Revision(1), command_id, actor, reason, state: CommandState::Verified, time: None };
+            let setpoint = Setpoint {
+                value,
+                revision: Revision(1),
+                command_id,
+                actor,
+                reason,
+                state: CommandState::Verified,
+                time: None,
+            };
             dump.setpoints.insert(tag.clone(), Arc::new(setpoint));
         }
-        let sample = |value| (tag.clone(), Sample { time: Timestamp(1), value: Some(Value::F64(value)), quality: Quality::Good });
+        let sample = |value| {
+            (
+                tag.clone(),
+                Sample {
+                    time: Timestamp(1),
+                    value: Some(Value::F64(value)),
+                    quality: Quality::Good,
+                },
+            )
+        };
         let samples: Samples = reading.map(sample).into_iter().collect();
-        let row = RestoreRow { tag, value: Value::F64(1.0), unit: String::new(), wait: true, before: None, revision: Revision(0) };
+        let row = RestoreRow {
+            tag,
+            value: Value::F64(1.0),
+            unit: String::new(),
+            wait: true,
+            before: None,
+            revision: Revision(0),
+        };
         equal_row_difference(&Machine::restore(dump), &row, Timestamp(0), &samples)
     }
 
@@ -155,9 +326,17 @@ mod tests {
     fn equal_row_or_its_newer_setpoint_must_hold() {
         for (setpoint, wanted) in [(None, 1.0), (Some(2.0), 2.0)] {
             assert!(pump_difference(setpoint, true, Some(wanted)).is_none());
-            assert!(pump_difference(setpoint, true, Some(0.0)).is_some_and(|found| found.actual.is_some()));
-            assert!(pump_difference(setpoint, true, None).is_some_and(|found| found.actual.is_none()));
-            assert!(pump_difference(setpoint, false, Some(0.0)).is_none(), "the device resets it by itself");
+            assert!(
+                pump_difference(setpoint, true, Some(0.0))
+                    .is_some_and(|found| found.actual.is_some())
+            );
+            assert!(
+                pump_difference(setpoint, true, None).is_some_and(|found| found.actual.is_none())
+            );
+            assert!(
+                pump_difference(setpoint, false, Some(0.0)).is_none(),
+                "the device resets it by itself"
+            );
         }
     }
 
@@ -176,13 +355,23 @@ mod tests {
                 by: String::new(),
                 reason: String::new(),
             };
-            has_left_ramp(&ramp, position, 0.5, Timestamp::from_millis(after_s * 1_000), Duration::from_millis(500)).expect("numbers")
+            has_left_ramp(
+                &ramp,
+                position,
+                0.5,
+                Timestamp::from_millis(after_s * 1_000),
+                Duration::from_millis(500),
+            )
+            .expect("numbers")
         };
         assert!(has_left(0.0, 800.0, 0.0, 60));
         assert!(has_left(20.0, 800.0, 0.0, 1));
         assert!(has_left(800.0, 400.0, 0.0, 60));
         assert!(!has_left(0.0, 800.0, 0.0, 1), "it had just started");
         assert!(!has_left(0.0, 800.0, 10.0, 60), "a slow device lags");
-        assert!(!has_left(800.0, 400.0, 400.0, 600), "it arrived before the report");
+        assert!(
+            !has_left(800.0, 400.0, 400.0, 600),
+            "it arrived before the report"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The order of a preset's rows: outputs off, then other values, then outputs on. This module does no I/O.
+//! The order of a preset's rows: outputs off, then other values, then outputs on. This module does
+//! no I/O.
 
 use labkeeper_config::PresetRow;
 use labkeeper_model::site::{Limits, SiteSpec, TagSpec};
@@ -6,7 +7,9 @@ use labkeeper_model::{TagPath, Value};
 use std::collections::BTreeMap;
 
 /// The labels that mark a tag without a safe value as a switch.
-const OFF_LABELS: [&str; 7] = ["off", "disabled", "disable", "closed", "close", "stopped", "stop"];
+const OFF_LABELS: [&str; 7] = [
+    "off", "disabled", "disable", "closed", "close", "stopped", "stop",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
@@ -20,16 +23,30 @@ fn off_value(spec: &TagSpec) -> Option<Value> {
     let accept = |value: Value| spec.coerce(&value).ok();
     let is_plain_integer = spec.value_type.is_integer() && spec.is_unscaled();
     let has_two_values = is_plain_integer && spec.limits == Some(Limits { min: 0.0, max: 1.0 });
-    let zero = if has_two_values { accept(Value::I64(0)) } else { accept(Value::Bool(false)) };
+    let zero = if has_two_values {
+        accept(Value::I64(0))
+    } else {
+        accept(Value::Bool(false))
+    };
     if zero.is_none() && spec.labels.is_empty() {
         return None;
     }
-    let labelled = || OFF_LABELS.into_iter().find_map(|label| accept(Value::Text(label.to_owned())));
-    spec.safe.clone().and_then(accept).or(zero).or_else(labelled)
+    let labelled = || {
+        OFF_LABELS
+            .into_iter()
+            .find_map(|label| accept(Value::Text(label.to_owned())))
+    };
+    spec.safe
+        .clone()
+        .and_then(accept)
+        .or(zero)
+        .or_else(labelled)
 }
 
 fn stage(site: &SiteSpec, row: &PresetRow) -> Stage {
-    let Some((_, spec)) = site.tag(&row.tag) else { return Stage::Setting };
+    let Some((_, spec)) = site.tag(&row.tag) else {
+        return Stage::Setting;
+    };
     match off_value(spec) {
         None => Stage::Setting,
         Some(off) if spec.coerce(&row.value).is_ok_and(|value| value == off) => Stage::Off,
@@ -39,8 +56,16 @@ fn stage(site: &SiteSpec, row: &PresetRow) -> Stage {
 
 /// Sorts rows by their stage. The rows whose tags are in `stored` keep that order among themselves.
 pub(super) fn sort(site: &SiteSpec, rows: &mut [PresetRow], stored: &[PresetRow]) {
-    let positions: BTreeMap<&TagPath, usize> = stored.iter().enumerate().map(|(at, row)| (&row.tag, at)).collect();
-    let first_on = rows.iter().filter(|row| stage(site, row) == Stage::On).filter_map(|row| positions.get(&row.tag).copied()).min();
+    let positions: BTreeMap<&TagPath, usize> = stored
+        .iter()
+        .enumerate()
+        .map(|(at, row)| (&row.tag, at))
+        .collect();
+    let first_on = rows
+        .iter()
+        .filter(|row| stage(site, row) == Stage::On)
+        .filter_map(|row| positions.get(&row.tag).copied())
+        .min();
     rows.sort_by_cached_key(|row| match (positions.get(&row.tag), stage(site, row)) {
         (Some(at), _) => (*at, Stage::On),
         (None, Stage::Off) => (0, Stage::Off),
@@ -49,29 +74,42 @@ pub(super) fn sort(site: &SiteSpec, rows: &mut [PresetRow], stored: &[PresetRow]
     });
 }
 
-/// Returns a warning for each switch that would be on with an unintended value of its device. `rows` are the rows to write.
+/// Returns a warning for each switch that would be on with an unintended value of its device.
+/// `rows` are the rows to write.
 ///
-/// The order between devices is not judged, because it is often deliberate: a chiller starts before a heater is set.
+/// The order between devices is not judged, because it is often deliberate: a chiller starts before
+/// a heater is set.
 pub(super) fn warnings(site: &SiteSpec, rows: &[PresetRow]) -> Vec<(TagPath, String)> {
     let stages: Vec<Stage> = rows.iter().map(|row| stage(site, row)).collect();
     let ends_before = |first: usize, second: usize| first < second && rows[first].wait;
     let mut warnings = Vec::new();
     for (switch, PresetRow { tag, .. }) in rows.iter().enumerate() {
-        let mut settings = (0..rows.len()).filter(|at| stages[*at] == Stage::Setting && rows[*at].tag.device() == tag.device());
+        let mut settings = (0..rows.len())
+            .filter(|at| stages[*at] == Stage::Setting && rows[*at].tag.device() == tag.device());
         let (setting, risk) = match stages[switch] {
-            Stage::On => (settings.find(|at| !ends_before(*at, switch)), "is switched on before"),
-            Stage::Off => (settings.find(|at| !ends_before(switch, *at) && !is_safe(site, &rows[*at])), "is still on when"),
+            Stage::On => (
+                settings.find(|at| !ends_before(*at, switch)),
+                "is switched on before",
+            ),
+            Stage::Off => (
+                settings.find(|at| !ends_before(switch, *at) && !is_safe(site, &rows[*at])),
+                "is still on when",
+            ),
             Stage::Setting => continue,
         };
         if let Some(at) = setting {
             let remedy = "check the order and the waiting of these rows";
-            warnings.push((tag.clone(), format!("{tag} {risk} {} gets its value; {remedy}", rows[at].tag)));
+            warnings.push((
+                tag.clone(),
+                format!("{tag} {risk} {} gets its value; {remedy}", rows[at].tag),
+            ));
         }
     }
     warnings
 }
 
-/// Returns whether a row writes its tag's safe value, or 0 if there is none. A supply is often ramped down before it is switched off.
+/// Returns whether a row writes its tag's safe value, or 0 if there is none. A supply is often
+/// ramped down before it is switched off.
 fn is_safe(site: &SiteSpec, row: &PresetRow) -> bool {
     let safe = site.tag(&row.tag).and_then(|(_, spec)| spec.safe.clone());
     row.value.within(&safe.unwrap_or(Value::F64(0.0)), 0.0)
@@ -85,17 +123,55 @@ mod tests {
 
     fn site() -> SiteSpec {
         let name = |text: &str| Name::new(text).expect("a name");
-        let of_type = |value_type| TagSpec { value_type, ..TagSpec::default() };
+        let of_type = |value_type| TagSpec {
+            value_type,
+            ..TagSpec::default()
+        };
         let tags = [
             ("output", of_type(ValueType::Bool)),
-            ("inhibit", TagSpec { safe: Some(Value::Bool(true)), ..of_type(ValueType::Bool) }),
-            ("range", TagSpec { labels: Labels([(0, "Off".into()), (1, "Low".into())].into()), ..of_type(ValueType::I16) }),
-            ("relay", TagSpec { limits: Some(Limits { min: 0.0, max: 1.0 }), ..of_type(ValueType::I16) }),
-            ("voltage", TagSpec { safe: Some(Value::F64(0.0)), ..of_type(ValueType::F32) }),
+            (
+                "inhibit",
+                TagSpec {
+                    safe: Some(Value::Bool(true)),
+                    ..of_type(ValueType::Bool)
+                },
+            ),
+            (
+                "range",
+                TagSpec {
+                    labels: Labels([(0, "Off".into()), (1, "Low".into())].into()),
+                    ..of_type(ValueType::I16)
+                },
+            ),
+            (
+                "relay",
+                TagSpec {
+                    limits: Some(Limits { min: 0.0, max: 1.0 }),
+                    ..of_type(ValueType::I16)
+                },
+            ),
+            (
+                "voltage",
+                TagSpec {
+                    safe: Some(Value::F64(0.0)),
+                    ..of_type(ValueType::F32)
+                },
+            ),
         ];
-        let tags = tags.into_iter().map(|(tag, spec)| (name(tag), spec)).collect();
+        let tags = tags
+            .into_iter()
+            .map(|(tag, spec)| (name(tag), spec))
+            .collect();
         SiteSpec {
-            devices: [(name("psu"), DeviceSpec { segment: name("a"), tags, ..DeviceSpec::default() })].into(),
+            devices: [(
+                name("psu"),
+                DeviceSpec {
+                    segment: name("a"),
+                    tags,
+                    ..DeviceSpec::default()
+                },
+            )]
+            .into(),
             ..SiteSpec::default()
         }
     }
@@ -104,9 +180,16 @@ mod tests {
     fn rows(text: &str) -> Vec<PresetRow> {
         let row = |word: &str| {
             let (tag, value) = word.trim_start_matches('&').split_once('=').expect("a row");
-            let value = value.parse().map_or_else(|_| Value::Bool(value == "true"), Value::I64);
+            let value = value
+                .parse()
+                .map_or_else(|_| Value::Bool(value == "true"), Value::I64);
             let tag = TagPath::parse(&format!("a/psu/{tag}")).expect("a path");
-            PresetRow { tag, value, unit: String::new(), wait: !word.starts_with('&') }
+            PresetRow {
+                tag,
+                value,
+                unit: String::new(),
+                wait: !word.starts_with('&'),
+            }
         };
         text.split_whitespace().map(row).collect()
     }
@@ -114,10 +197,26 @@ mod tests {
     #[test]
     fn new_rows_switch_off_first_and_on_last_and_stored_rows_keep_their_order() {
         for (stored, captured, expected) in [
-            ("", "output=true range=1 relay=1 voltage=5 inhibit=true", "inhibit=true voltage=5 output=true range=1 relay=1"),
-            ("", "inhibit=false voltage=5 output=false range=0 relay=0", "output=false range=0 relay=0 voltage=5 inhibit=false"),
-            ("output=true voltage=1", "voltage=5 output=true", "output=true voltage=5"),
-            ("output=true", "output=true range=1 voltage=5 relay=0", "relay=0 voltage=5 output=true range=1"),
+            (
+                "",
+                "output=true range=1 relay=1 voltage=5 inhibit=true",
+                "inhibit=true voltage=5 output=true range=1 relay=1",
+            ),
+            (
+                "",
+                "inhibit=false voltage=5 output=false range=0 relay=0",
+                "output=false range=0 relay=0 voltage=5 inhibit=false",
+            ),
+            (
+                "output=true voltage=1",
+                "voltage=5 output=true",
+                "output=true voltage=5",
+            ),
+            (
+                "output=true",
+                "output=true range=1 voltage=5 relay=0",
+                "relay=0 voltage=5 output=true range=1",
+            ),
         ] {
             let mut sorted = rows(captured);
             sort(&site(), &mut sorted, &rows(stored));
@@ -127,10 +226,20 @@ mod tests {
 
     #[test]
     fn output_that_is_on_with_another_value_causes_a_warning() {
-        for risky in ["output=true voltage=5", "&voltage=5 output=true", "voltage=48 output=false", "&output=false voltage=48"] {
+        for risky in [
+            "output=true voltage=5",
+            "&voltage=5 output=true",
+            "voltage=48 output=false",
+            "&output=false voltage=48",
+        ] {
             assert_eq!(warnings(&site(), &rows(risky)).len(), 1, "{risky}");
         }
-        for harmless in ["voltage=5 output=true", "output=false voltage=48", "voltage=0 output=false", "output=true"] {
+        for harmless in [
+            "voltage=5 output=true",
+            "output=false voltage=48",
+            "voltage=0 output=false",
+            "output=true",
+        ] {
             assert!(warnings(&site(), &rows(harmless)).is_empty(), "{harmless}");
         }
     }

@@ -1,4 +1,5 @@
-//! Streams the rows of a run as one Parquet or CSV file. A page is read only when the client has taken the previous one.
+//! Streams the rows of a run as one Parquet or CSV file. A page is read only when the client has
+//! taken the previous one.
 
 use super::Run;
 use super::read::Overview;
@@ -28,28 +29,58 @@ struct Download {
 /// Starts a download.
 ///
 /// # Errors
-/// Fails if the run or the format is unknown. The stream fails if no node that responds has some of the rows.
+/// Fails if the run or the format is unknown. The stream fails if no node that responds has some of
+/// the rows.
 pub async fn start(
     services: &Services,
     request: v1::DownloadRunRequest,
 ) -> Result<BoxStream<'static, Result<v1::DownloadRunResponse, ApiError>>, ApiError> {
     if !["", "parquet", "csv"].contains(&request.format.as_str()) {
-        return Err(ApiError::new(ErrorCode::BadRequest, "`format` must be \"parquet\" or \"csv\""));
+        return Err(ApiError::new(
+            ErrorCode::BadRequest,
+            "`format` must be \"parquet\" or \"csv\"",
+        ));
     }
     let run = Run::find(services, request.run).await?;
     let overview = run.overview().await.map_err(|error| run.error(&error))?;
     let header = overview.header.clone();
     let id = request.run.to_string();
-    let entries = [("labkeeper.run", id.as_str()), ("labkeeper.label", run.record.label.as_str())];
-    let parquet = (request.format != "csv").then(|| RunWriter::new(&header, &entries)).transpose().map_err(|error| run.error(&error))?;
-    let download = Download { run, overview, header, parquet, rows_done: 0 };
+    let entries = [
+        ("labkeeper.run", id.as_str()),
+        ("labkeeper.label", run.record.label.as_str()),
+    ];
+    let parquet = (request.format != "csv")
+        .then(|| RunWriter::new(&header, &entries))
+        .transpose()
+        .map_err(|error| run.error(&error))?;
+    let download = Download {
+        run,
+        overview,
+        header,
+        parquet,
+        rows_done: 0,
+    };
     let pages = stream::try_unfold(Some(download), |download| async move {
-        let Some(mut download) = download else { return Ok::<_, ApiError>(None) };
-        let bytes = download.next_page().await.map_err(|error| download.run.error(&error))?;
+        let Some(mut download) = download else {
+            return Ok::<_, ApiError>(None);
+        };
+        let bytes = download
+            .next_page()
+            .await
+            .map_err(|error| download.run.error(&error))?;
         let (rows_done, row_count) = (download.rows_done, download.overview.row_count);
-        let message = |data: &[u8]| Ok::<_, ApiError>(v1::DownloadRunResponse { data: data.to_vec(), rows_done, row_count });
+        let message = |data: &[u8]| {
+            Ok::<_, ApiError>(v1::DownloadRunResponse {
+                data: data.to_vec(),
+                rows_done,
+                row_count,
+            })
+        };
         let messages: Vec<_> = bytes.chunks(CHUNK_BYTES).map(message).collect();
-        Ok(Some((stream::iter(messages), (rows_done < row_count).then_some(download))))
+        Ok(Some((
+            stream::iter(messages),
+            (rows_done < row_count).then_some(download),
+        )))
     });
     Ok(pages.try_flatten().boxed())
 }
@@ -57,15 +88,33 @@ pub async fn start(
 impl Download {
     async fn next_page(&mut self) -> io::Result<Vec<u8>> {
         let (first, row_count) = (self.rows_done, self.overview.row_count);
-        let (page, count) = self.run.page(&mut self.overview, &self.header, first..row_count).await?;
+        let (page, count) = self
+            .run
+            .page(&mut self.overview, &self.header, first..row_count)
+            .await?;
         self.rows_done += u64::from(count);
         let (is_last, parquet) = (self.rows_done == row_count, self.parquet.take());
         let encoded = self.run.files.with_store(move |_| {
             let Some(mut writer) = parquet else {
-                return Ok(([if first == 0 { csv::header(&page) } else { vec![] }, csv::rows(&page)].concat(), None));
+                return Ok((
+                    [
+                        if first == 0 {
+                            csv::header(&page)
+                        } else {
+                            vec![]
+                        },
+                        csv::rows(&page),
+                    ]
+                    .concat(),
+                    None,
+                ));
             };
             let bytes = writer.write(&page)?;
-            Ok(if is_last { ([bytes, writer.finish()?].concat(), None) } else { (bytes, Some(writer)) })
+            Ok(if is_last {
+                ([bytes, writer.finish()?].concat(), None)
+            } else {
+                (bytes, Some(writer))
+            })
         });
         let bytes;
         (bytes, self.parquet) = encoded.await?;

@@ -1,4 +1,5 @@
-//! API for the rows and documents of runs. The run's record decides who may write, and the data itself does not go through the log.
+//! API for the rows and documents of runs. The run's record decides who may write, and the data
+//! itself does not go through the log.
 
 pub mod download;
 pub mod read;
@@ -25,18 +26,29 @@ struct Run {
 
 impl Run {
     async fn find(services: &Services, id: u64) -> Result<Self, ApiError> {
-        let find = || services.cluster.read(|machine| machine.run_record(id).cloned());
+        let find = || {
+            services
+                .cluster
+                .read(|machine| machine.run_record(id).cloned())
+        };
         if find().is_none() {
             // The run may have just been started through another node.
             services.cluster.auth().catch_up().await?;
         }
         let record = find().ok_or_else(|| unknown_run(id))?;
-        Ok(Self { key: RunKey::new(id, record.request_id), record, files: services.run_files() })
+        Ok(Self {
+            key: RunKey::new(id, record.request_id),
+            record,
+            files: services.run_files(),
+        })
     }
 
     async fn find_for_writing(services: &Services, id: u64) -> Result<Self, ApiError> {
         let run = Self::find(services, id).await?;
-        services.cluster.auth().require_permission(Permission::Operate, &run.record.access_target(&caller().name("")))?;
+        services.cluster.auth().require_permission(
+            Permission::Operate,
+            &run.record.access_target(&caller().name("")),
+        )?;
         Ok(run)
     }
 

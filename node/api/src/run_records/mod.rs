@@ -26,7 +26,8 @@ use std::sync::Arc;
 const PAGE_RUNS_DEFAULT: u32 = 100;
 /// Maximum number of runs in a page. Usual records then reach the size limit of a page.
 const PAGE_RUNS_MAX: u32 = 10_000;
-/// The number of records that a search takes from the state at once. Copying their references holds the lock for microseconds.
+/// The number of records that a search takes from the state at once. Copying their references holds
+/// the lock for microseconds.
 const SEARCH_BATCH: usize = 1_000;
 
 /// Returns the error for an id without a record. Ids start at 1, and an omitted one is 0.
@@ -39,24 +40,58 @@ pub fn unknown_run(id: u64) -> ApiError {
 }
 
 fn pause_cause(machine: &Machine, program: &Name) -> String {
-    machine.run_records().queues.get(program).and_then(|queue| queue.pause.as_ref()).map(ToString::to_string).unwrap_or_default()
+    machine
+        .run_records()
+        .queues
+        .get(program)
+        .and_then(|queue| queue.pause.as_ref())
+        .map(ToString::to_string)
+        .unwrap_or_default()
 }
 
 /// Encodes a record, with its place in the queue.
 pub(crate) fn describe(machine: &Machine, record: &RunRecord) -> v1::RunRecord {
-    let Some(program) = record.program.as_ref().filter(|_| record.state == RunState::Queued) else { return record_to_wire(record) };
-    let waiting = machine.run_records().queues.get(program).into_iter().flat_map(|queue| &queue.waiting);
-    let position = (1..).zip(waiting).find(|(_, id)| **id == record.id).map_or(0, |(position, _)| position);
-    v1::RunRecord { position, pause_cause: pause_cause(machine, program), ..record_to_wire(record) }
+    let Some(program) = record
+        .program
+        .as_ref()
+        .filter(|_| record.state == RunState::Queued)
+    else {
+        return record_to_wire(record);
+    };
+    let waiting = machine
+        .run_records()
+        .queues
+        .get(program)
+        .into_iter()
+        .flat_map(|queue| &queue.waiting);
+    let position = (1..)
+        .zip(waiting)
+        .find(|(_, id)| **id == record.id)
+        .map_or(0, |(position, _)| position);
+    v1::RunRecord {
+        position,
+        pause_cause: pause_cause(machine, program),
+        ..record_to_wire(record)
+    }
 }
 
 fn respond_with(cluster: &Proposals, id: u64) -> Result<v1::RunRecordResponse, ApiError> {
-    let run = cluster.read(|machine| machine.run_record(id).map(|record| describe(machine, record)));
-    Ok(v1::RunRecordResponse { run: Some(run.ok_or_else(|| unknown_run(id))?) })
+    let run = cluster.read(|machine| {
+        machine
+            .run_record(id)
+            .map(|record| describe(machine, record))
+    });
+    Ok(v1::RunRecordResponse {
+        run: Some(run.ok_or_else(|| unknown_run(id))?),
+    })
 }
 
 /// Commits a request. Without a request id, the operation must be idempotent by itself.
-async fn commit(cluster: &Proposals, request: Kind, request_id: Option<String>) -> Result<(), ApiError> {
+async fn commit(
+    cluster: &Proposals,
+    request: Kind,
+    request_id: Option<String>,
+) -> Result<(), ApiError> {
     let (op, origin) = op_from_wire(request).map_err(|error| bad_request(&error))?;
     op.check()?;
     cluster.read(Machine::check_has_run_records)?;
@@ -71,21 +106,42 @@ async fn commit(cluster: &Proposals, request: Kind, request_id: Option<String>) 
 ///
 /// # Errors
 /// Fails if the request is malformed or refused, or if no quorum commits it in time.
-pub async fn start(cluster: &Proposals, mut request: v1::StartRunRequest) -> Result<v1::RunRecordResponse, ApiError> {
-    let id =
-        if request.request_id.is_empty() { CommandId(uuid::Uuid::now_v7().into_bytes()) } else { crate::request::id(&request.request_id)? };
+pub async fn start(
+    cluster: &Proposals,
+    mut request: v1::StartRunRequest,
+) -> Result<v1::RunRecordResponse, ApiError> {
+    let id = if request.request_id.is_empty() {
+        CommandId(uuid::Uuid::now_v7().into_bytes())
+    } else {
+        crate::request::id(&request.request_id)?
+    };
     request.request_id = id.to_string();
     commit(cluster, Kind::Start(request), None).await?;
-    let run = cluster.read(|machine| machine.run_records().by_request(&id).map(|record| describe(machine, record)));
-    let behind = || ApiError::new(ErrorCode::CommitTimedOut, "the run is committed, but this node does not have it yet");
-    Ok(v1::RunRecordResponse { run: Some(run.ok_or_else(behind)?) })
+    let run = cluster.read(|machine| {
+        machine
+            .run_records()
+            .by_request(&id)
+            .map(|record| describe(machine, record))
+    });
+    let behind = || {
+        ApiError::new(
+            ErrorCode::CommitTimedOut,
+            "the run is committed, but this node does not have it yet",
+        )
+    };
+    Ok(v1::RunRecordResponse {
+        run: Some(run.ok_or_else(behind)?),
+    })
 }
 
 /// Stops or cancels a run.
 ///
 /// # Errors
 /// See [`start`].
-pub async fn stop(cluster: &Proposals, request: v1::StopRunRequest) -> Result<v1::RunRecordResponse, ApiError> {
+pub async fn stop(
+    cluster: &Proposals,
+    request: v1::StopRunRequest,
+) -> Result<v1::RunRecordResponse, ApiError> {
     let id = request.id;
     commit(cluster, Kind::Stop(request), None).await?;
     respond_with(cluster, id)
@@ -95,7 +151,10 @@ pub async fn stop(cluster: &Proposals, request: v1::StopRunRequest) -> Result<v1
 ///
 /// # Errors
 /// See [`start`].
-pub async fn edit(cluster: &Proposals, request: v1::EditRunRequest) -> Result<v1::RunRecordResponse, ApiError> {
+pub async fn edit(
+    cluster: &Proposals,
+    request: v1::EditRunRequest,
+) -> Result<v1::RunRecordResponse, ApiError> {
     let (id, request_id) = (request.id, request.request_id.clone());
     commit(cluster, Kind::Edit(request), Some(request_id)).await?;
     respond_with(cluster, id)
@@ -105,17 +164,28 @@ pub async fn edit(cluster: &Proposals, request: v1::EditRunRequest) -> Result<v1
 ///
 /// # Errors
 /// See [`start`].
-pub async fn set_paused(cluster: &Proposals, request: v1::SetQueuePausedRequest) -> Result<v1::SetQueuePausedResponse, ApiError> {
-    let (program, request_id) = (device_from_wire(&request.program).map_err(|error| bad_request(&error))?, request.request_id.clone());
+pub async fn set_paused(
+    cluster: &Proposals,
+    request: v1::SetQueuePausedRequest,
+) -> Result<v1::SetQueuePausedResponse, ApiError> {
+    let (program, request_id) = (
+        device_from_wire(&request.program).map_err(|error| bad_request(&error))?,
+        request.request_id.clone(),
+    );
     commit(cluster, Kind::SetPaused(request), Some(request_id)).await?;
-    Ok(v1::SetQueuePausedResponse { pause_cause: cluster.read(|machine| pause_cause(machine, &program)) })
+    Ok(v1::SetQueuePausedResponse {
+        pause_cause: cluster.read(|machine| pause_cause(machine, &program)),
+    })
 }
 
 /// Stores a report on a run in progress.
 ///
 /// # Errors
 /// See [`start`].
-pub async fn report(cluster: &Proposals, request: v1::ReportRunRequest) -> Result<v1::RunRecordResponse, ApiError> {
+pub async fn report(
+    cluster: &Proposals,
+    request: v1::ReportRunRequest,
+) -> Result<v1::RunRecordResponse, ApiError> {
     let id = request.id;
     commit(cluster, Kind::Report(request), None).await?;
     respond_with(cluster, id)
@@ -125,7 +195,10 @@ pub async fn report(cluster: &Proposals, request: v1::ReportRunRequest) -> Resul
 ///
 /// # Errors
 /// See [`start`].
-pub async fn delete(cluster: &Proposals, request: v1::DeleteRunsRequest) -> Result<v1::DeleteRunsResponse, ApiError> {
+pub async fn delete(
+    cluster: &Proposals,
+    request: v1::DeleteRunsRequest,
+) -> Result<v1::DeleteRunsResponse, ApiError> {
     commit(cluster, Kind::Delete(request), None).await?;
     Ok(v1::DeleteRunsResponse {})
 }
@@ -134,9 +207,13 @@ pub async fn delete(cluster: &Proposals, request: v1::DeleteRunsRequest) -> Resu
 ///
 /// # Errors
 /// Fails if the run is unknown, or if a linearizable read finds no leader.
-pub async fn get(cluster: &Proposals, request: v1::GetRunRecordRequest) -> Result<v1::RunRecordResponse, ApiError> {
+pub async fn get(
+    cluster: &Proposals,
+    request: v1::GetRunRecordRequest,
+) -> Result<v1::RunRecordResponse, ApiError> {
     // Another node may have returned the id before this node has applied its entry.
-    if request.linearizable || cluster.read(|machine| request.id > machine.run_records().last_id()) {
+    if request.linearizable || cluster.read(|machine| request.id > machine.run_records().last_id())
+    {
         cluster.auth().catch_up().await?;
     }
     respond_with(cluster, request.id)
@@ -146,13 +223,24 @@ pub async fn get(cluster: &Proposals, request: v1::GetRunRecordRequest) -> Resul
 ///
 /// # Errors
 /// Fails if the search is malformed, or if a linearizable read finds no leader.
-pub async fn list(cluster: &Proposals, request: v1::ListRunsRequest) -> Result<v1::ListRunsResponse, ApiError> {
+pub async fn list(
+    cluster: &Proposals,
+    request: v1::ListRunsRequest,
+) -> Result<v1::ListRunsResponse, ApiError> {
     let search = Search::new(&request).map_err(|error| bad_request(&error))?;
     if request.linearizable {
         cluster.auth().catch_up().await?;
     }
-    let limit = if request.limit == 0 { PAGE_RUNS_DEFAULT } else { request.limit.min(PAGE_RUNS_MAX) };
-    let before = if request.before_id == 0 { u64::MAX } else { request.before_id };
+    let limit = if request.limit == 0 {
+        PAGE_RUNS_DEFAULT
+    } else {
+        request.limit.min(PAGE_RUNS_MAX)
+    };
+    let before = if request.before_id == 0 {
+        u64::MAX
+    } else {
+        request.before_id
+    };
     Ok(run_blocking(|| page(cluster, &search, before, limit)))
 }
 
@@ -161,10 +249,25 @@ fn page(cluster: &Proposals, search: &Search, mut before: u64, limit: u32) -> v1
     let mut runs: Vec<v1::RunRecord> = Vec::new();
     let (mut names, is_first_page) = (BTreeSet::new(), before == u64::MAX);
     loop {
-        let batch: Vec<Arc<RunRecord>> = cluster.read(|machine| machine.run_records().before(before).take(SEARCH_BATCH).cloned().collect());
+        let batch: Vec<Arc<RunRecord>> = cluster.read(|machine| {
+            machine
+                .run_records()
+                .before(before)
+                .take(SEARCH_BATCH)
+                .cloned()
+                .collect()
+        });
         let Some(oldest) = batch.last() else {
-            let warning = if runs.is_empty() && is_first_page { search.unknown_parameter(&names) } else { None };
-            return v1::ListRunsResponse { runs, next_before_id: 0, warning: warning.unwrap_or_default() };
+            let warning = if runs.is_empty() && is_first_page {
+                search.unknown_parameter(&names)
+            } else {
+                None
+            };
+            return v1::ListRunsResponse {
+                runs,
+                next_before_id: 0,
+                warning: warning.unwrap_or_default(),
+            };
         };
         before = oldest.id;
         if runs.is_empty() {
@@ -172,9 +275,17 @@ fn page(cluster: &Proposals, search: &Search, mut before: u64, limit: u32) -> v1
         }
         for record in batch.iter().filter(|record| search.matches(record)) {
             let is_queued = record.state == RunState::Queued;
-            let run = if is_queued { cluster.read(|machine| describe(machine, record)) } else { record_to_wire(record) };
+            let run = if is_queued {
+                cluster.read(|machine| describe(machine, record))
+            } else {
+                record_to_wire(record)
+            };
             if !budget.try_add(run.encoded_len()) {
-                return v1::ListRunsResponse { runs, next_before_id: record.id.saturating_add(1), warning: String::new() };
+                return v1::ListRunsResponse {
+                    runs,
+                    next_before_id: record.id.saturating_add(1),
+                    warning: String::new(),
+                };
             }
             runs.push(run);
         }

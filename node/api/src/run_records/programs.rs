@@ -1,4 +1,5 @@
-//! Lists the programs with everything that a form for a start needs: parameters, their present values, and the queue.
+//! Lists the programs with everything that a form for a start needs: parameters, their present
+//! values, and the queue.
 
 use super::pause_cause;
 use crate::error::ApiError;
@@ -15,9 +16,14 @@ use labkeeper_raft::codec::runs::device_from_wire;
 ///
 /// # Errors
 /// Fails if the named device is not a program, or if a linearizable read finds no leader.
-pub async fn list_programs(services: &Services, request: v1::ListProgramsRequest) -> Result<v1::ListProgramsResponse, ApiError> {
-    let only =
-        (!request.program.is_empty()).then(|| device_from_wire(&request.program)).transpose().map_err(|error| bad_request(&error))?;
+pub async fn list_programs(
+    services: &Services,
+    request: v1::ListProgramsRequest,
+) -> Result<v1::ListProgramsResponse, ApiError> {
+    let only = (!request.program.is_empty())
+        .then(|| device_from_wire(&request.program))
+        .transpose()
+        .map_err(|error| bad_request(&error))?;
     if request.linearizable {
         services.cluster.auth().catch_up().await?;
     }
@@ -27,12 +33,22 @@ pub async fn list_programs(services: &Services, request: v1::ListProgramsRequest
         }
         let mut programs = Vec::new();
         for (name, device) in &machine.site().devices {
-            if !device.has_program_tags() || machine.program_spec(name).is_err() || only.as_ref().is_some_and(|only| only != name) {
+            if !device.has_program_tags()
+                || machine.program_spec(name).is_err()
+                || only.as_ref().is_some_and(|only| only != name)
+            {
                 continue;
             }
             let parameters = Machine::parameter_tags(device).map(|(tag, spec)| {
                 let sample = readings.sample(&TagPath::new(&device.segment, name, tag), device);
-                parameter(tag, spec, sample.value.as_ref().filter(|_| sample.quality == Quality::Good))
+                parameter(
+                    tag,
+                    spec,
+                    sample
+                        .value
+                        .as_ref()
+                        .filter(|_| sample.quality == Quality::Good),
+                )
             });
             programs.push(program(machine, name, device, parameters.collect()));
         }
@@ -48,13 +64,22 @@ fn parameter(name: &Name, spec: &TagSpec, value: Option<&Value>) -> v1::ProgramP
         min: spec.limits.map(|limits| limits.min),
         max: spec.limits.map(|limits| limits.max),
         choices: spec.labels.0.values().cloned().collect(),
-        default_value: value
-            .map(|value| spec.labels.label(value).map_or_else(|| value.into(), |label| (&Value::Text(label.to_owned())).into())),
+        default_value: value.map(|value| {
+            spec.labels.label(value).map_or_else(
+                || value.into(),
+                |label| (&Value::Text(label.to_owned())).into(),
+            )
+        }),
         description: spec.description.clone(),
     }
 }
 
-fn program(machine: &Machine, name: &Name, device: &DeviceSpec, parameters: Vec<v1::ProgramParameter>) -> v1::ProgramInfo {
+fn program(
+    machine: &Machine,
+    name: &Name,
+    device: &DeviceSpec,
+    parameters: Vec<v1::ProgramParameter>,
+) -> v1::ProgramInfo {
     let queue = machine.run_records().queues.get(name);
     let pause_cause = pause_cause(machine, name);
     let record = |id: u64| machine.run_record(id).map(|record| record_to_wire(record));
@@ -66,9 +91,19 @@ fn program(machine: &Machine, name: &Name, device: &DeviceSpec, parameters: Vec<
         parameters,
         current: queue.and_then(|queue| record(queue.current?)),
         queue: waiting
-            .filter_map(|(position, id)| Some(v1::RunRecord { position, pause_cause: pause_cause.clone(), ..record(*id)? }))
+            .filter_map(|(position, id)| {
+                Some(v1::RunRecord {
+                    position,
+                    pause_cause: pause_cause.clone(),
+                    ..record(*id)?
+                })
+            })
             .collect(),
-        problem: machine.check_takes_requests(name).err().map(|rejection| rejection.message.to_string()).unwrap_or_default(),
+        problem: machine
+            .check_takes_requests(name)
+            .err()
+            .map(|rejection| rejection.message.to_string())
+            .unwrap_or_default(),
         needs_selection: machine.needs_selection_to_start(name),
         pause_cause,
     }

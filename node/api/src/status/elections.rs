@@ -1,4 +1,5 @@
-//! Records this node's elections. The Raft log shows the takeovers after a failure, but not how long the cluster had no leader.
+//! Records this node's elections. The Raft log shows the takeovers after a failure, but not how
+//! long the cluster had no leader.
 
 use labkeeper_host::clock;
 use labkeeper_proto::v1;
@@ -28,7 +29,10 @@ impl Elections {
         while changes.changed().await.is_ok() {
             let status = changes.borrow_and_update().clone();
             let now = clock::now().as_millis();
-            if status.leader.is_some_and(|new| leader.replace(new).is_some_and(|former| former != new)) {
+            if status
+                .leader
+                .is_some_and(|new| leader.replace(new).is_some_and(|former| former != new))
+            {
                 self.leader_changes.inc();
             }
             // The winner of a term is the node that started its election.
@@ -36,7 +40,11 @@ impl Elections {
                 (term, started) = (status.term, Some(now));
             }
             if let Some(called_unix_ms) = started.take_if(|_| status.role == Role::Leader) {
-                *self.last_won.lock() = Some(v1::Election { term, called_unix_ms, won_unix_ms: now });
+                *self.last_won.lock() = Some(v1::Election {
+                    term,
+                    called_unix_ms,
+                    won_unix_ms: now,
+                });
             }
         }
     }

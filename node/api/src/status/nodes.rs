@@ -9,8 +9,8 @@ use labkeeper_raft::{RaftStatus, Role};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Returns the status of every node, sorted by name. `states` has the reports of the nodes that respond. With `why`, each
-/// status lists the node's installed drivers.
+/// Returns the status of every node, sorted by name. `states` has the reports of the nodes that
+/// respond. With `why`, each status lists the node's installed drivers.
 pub(super) fn statuses(
     machine: &Machine,
     raft: &RaftStatus,
@@ -18,21 +18,31 @@ pub(super) fn statuses(
     peers: &Peers,
     why: bool,
 ) -> Vec<v1::NodeStatus> {
-    let mut nodes: Vec<v1::NodeStatus> =
-        machine.nodes().keys().filter_map(|id| status(machine, *id, raft, states.get(id), peers, why)).collect();
+    let mut nodes: Vec<v1::NodeStatus> = machine
+        .nodes()
+        .keys()
+        .filter_map(|id| status(machine, *id, raft, states.get(id), peers, why))
+        .collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
     centre_clocks(&mut nodes);
     nodes
 }
 
-/// Makes each clock offset relative to the median, so that a wrong clock stands out even if it belongs to the measuring node.
+/// Makes each clock offset relative to the median, so that a wrong clock stands out even if it
+/// belongs to the measuring node.
 fn centre_clocks(nodes: &mut [v1::NodeStatus]) {
-    let mut clocks: Vec<f64> = nodes.iter().filter_map(|node| node.clock_ahead_ms).collect();
+    let mut clocks: Vec<f64> = nodes
+        .iter()
+        .filter_map(|node| node.clock_ahead_ms)
+        .collect();
     clocks.sort_by(f64::total_cmp);
     // A single clock has nothing to be compared with.
     let median = (clocks.len() > 1).then(|| clocks[(clocks.len() - 1) / 2]);
     for node in nodes {
-        node.clock_ahead_ms = node.clock_ahead_ms.zip(median).map(|(ahead, median)| ahead - median);
+        node.clock_ahead_ms = node
+            .clock_ahead_ms
+            .zip(median)
+            .map(|(ahead, median)| ahead - median);
     }
 }
 
@@ -53,8 +63,12 @@ fn status(
 ) -> Option<v1::NodeStatus> {
     let node = machine.nodes().get(&id)?;
     let state_or_default = state.cloned().unwrap_or_default();
-    let own_stall = state.and_then(|state| state.health.as_ref()).filter(|health| !health.stall.is_empty());
-    let stall = own_stall.map(|health| format!("{} {}", node.name, health.stall)).or_else(|| machine.stall_cause(id).map(str::to_owned));
+    let own_stall = state
+        .and_then(|state| state.health.as_ref())
+        .filter(|health| !health.stall.is_empty());
+    let stall = own_stall
+        .map(|health| format!("{} {}", node.name, health.stall))
+        .or_else(|| machine.stall_cause(id).map(str::to_owned));
     Some(v1::NodeStatus {
         stall: stall.unwrap_or_default(),
         name: node.name.to_string(),
@@ -71,13 +85,30 @@ fn status(
         draining: machine.draining(id),
         // Version 0.1 reports no feature level and supports level 1.
         level: state.map_or(0, |state| state.level.max(1)),
-        round_trip_ms: state.and(peers.round_trip(id)).map(|took| took.as_secs_f64() * 1e3),
-        clock_ahead_ms: if raft.node_id == Some(id) { Some(0.0) } else { state.and(peers.clock_offset(id)).map(|clock| clock.ahead_ms) },
-        unreached: names(machine, &state_or_default.unreached.into_iter().map(NodeId).collect::<Vec<_>>()),
+        round_trip_ms: state
+            .and(peers.round_trip(id))
+            .map(|took| took.as_secs_f64() * 1e3),
+        clock_ahead_ms: if raft.node_id == Some(id) {
+            Some(0.0)
+        } else {
+            state
+                .and(peers.clock_offset(id))
+                .map(|clock| clock.ahead_ms)
+        },
+        unreached: names(
+            machine,
+            &state_or_default
+                .unreached
+                .into_iter()
+                .map(NodeId)
+                .collect::<Vec<_>>(),
+        ),
         disk: state_or_default.disk,
         backup_unix_ms: state_or_default.backup_unix_ms,
         election: state_or_default.election,
-        drivers: why.then(|| v1::DriverDigests { digests: node.driver_digests.iter().cloned().collect() }),
+        drivers: why.then(|| v1::DriverDigests {
+            digests: node.driver_digests.iter().cloned().collect(),
+        }),
     })
 }
 

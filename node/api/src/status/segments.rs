@@ -1,5 +1,5 @@
-//! Builds the status of each segment: its owner and remaining lease, the fencing of its devices, and anything that needs an operator's
-//! attention.
+//! Builds the status of each segment: its owner and remaining lease, the fencing of its devices,
+//! and anything that needs an operator's attention.
 
 use super::StatusSource;
 use crate::wire;
@@ -12,7 +12,8 @@ use labkeeper_proto::v1;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Returns the status of every segment, sorted by name. With `why`, also explains why each node can or cannot own it.
+/// Returns the status of every segment, sorted by name. With `why`, also explains why each node can
+/// or cannot own it.
 pub(super) fn statuses(
     source: &StatusSource,
     machine: &Machine,
@@ -24,13 +25,23 @@ pub(super) fn statuses(
     let mut without_failover = machine.segments_without_failover(machine.site());
     without_failover.extend(machine.segments_without_standby_path());
     let status = |(name, ownership): (&str, Ownership)| {
-        let online = ownership.owner.and_then(|id| states.get(&id)?.devices_online.get(name).copied());
-        let own_lease = ownership.owner.filter(|owner| Some(*owner) == me).and_then(|_| source.lease_handle.remaining());
+        let online = ownership
+            .owner
+            .and_then(|id| states.get(&id)?.devices_online.get(name).copied());
+        let own_lease = ownership
+            .owner
+            .filter(|owner| Some(*owner) == me)
+            .and_then(|_| source.lease_handle.remaining());
         v1::SegmentStatus {
             devices_online: online.unwrap_or(0),
-            lease_remaining_ms: own_lease.or_else(|| lease_remaining(machine, ownership, now)).map(millis),
+            lease_remaining_ms: own_lease
+                .or_else(|| lease_remaining(machine, ownership, now))
+                .map(millis),
             placement: why.then(|| placement(machine, name, now)).flatten(),
-            no_failover: without_failover.get(name).map(|found| format!("{}; {}", found.cause, found.remedy)).unwrap_or_default(),
+            no_failover: without_failover
+                .get(name)
+                .map(|found| format!("{}; {}", found.cause, found.remedy))
+                .unwrap_or_default(),
             ..segment(machine, name, ownership)
         }
     };
@@ -40,29 +51,55 @@ pub(super) fn statuses(
 /// Returns the part of a segment's status that comes from the replicated state.
 fn segment(machine: &Machine, name: &str, ownership: Ownership) -> v1::SegmentStatus {
     let site = machine.site();
-    let devices = || site.devices.iter().filter(|(_, device)| device.segment.as_str() == name);
-    let home = site.segments.get(name).and_then(|segment| segment.home.clone());
+    let devices = || {
+        site.devices
+            .iter()
+            .filter(|(_, device)| device.segment.as_str() == name)
+    };
+    let home = site
+        .segments
+        .get(name)
+        .and_then(|segment| segment.home.clone());
     let held = machine.held_tags().filter(|(tag, _)| tag.segment() == name);
     let drifting = machine.drifts().filter(|(tag, _)| tag.segment() == name);
-    let quarantined = machine.quarantined().filter(|(_, quarantine)| quarantine.segment.as_str() == name);
+    let quarantined = machine
+        .quarantined()
+        .filter(|(_, quarantine)| quarantine.segment.as_str() == name);
     v1::SegmentStatus {
         name: name.to_owned(),
-        owner: ownership.owner.map(|id| machine.node_name(id)).unwrap_or_default(),
+        owner: ownership
+            .owner
+            .map(|id| machine.node_name(id))
+            .unwrap_or_default(),
         epoch: ownership.epoch.0,
         takeover_epoch: machine.takeover_epoch(name).map_or(0, |epoch| epoch.0),
         home: home.map(|home| home.to_string()).unwrap_or_default(),
         devices: u32::try_from(devices().count()).unwrap_or(u32::MAX),
-        successor: ownership.successor.map(|id| machine.node_name(id)).unwrap_or_default(),
+        successor: ownership
+            .successor
+            .map(|id| machine.node_name(id))
+            .unwrap_or_default(),
         since_unix_ms: ownership.since.as_millis(),
-        cause: cause(machine, name, ownership).map_or(v1::GrantCause::Unspecified, wire::cause).into(),
+        cause: cause(machine, name, ownership)
+            .map_or(v1::GrantCause::Unspecified, wire::cause)
+            .into(),
         rungs: count_fencing_levels(
-            devices().map(|(_, device)| device).filter(|device| labkeeper_field::capabilities(device).is_controlled),
+            devices()
+                .map(|(_, device)| device)
+                .filter(|device| labkeeper_field::capabilities(device).is_controlled),
         ),
-        held: held.map(|(tag, hold)| v1::HeldTag { tag: tag.to_string(), hold: Some(wire::hold(hold)) }).collect(),
+        held: held
+            .map(|(tag, hold)| v1::HeldTag {
+                tag: tag.to_string(),
+                hold: Some(wire::hold(hold)),
+            })
+            .collect(),
         drifting: drifting
             .map(|(tag, drift)| v1::DriftingTag {
                 tag: tag.to_string(),
-                desired: machine.setpoint(tag).map(|setpoint| (&setpoint.value).into()),
+                desired: machine
+                    .setpoint(tag)
+                    .map(|setpoint| (&setpoint.value).into()),
                 drift: Some(wire::drift(drift)),
             })
             .collect(),
@@ -78,25 +115,47 @@ fn segment(machine: &Machine, name: &str, ownership: Ownership) -> v1::SegmentSt
 }
 
 /// Counts the devices at each fencing level.
-fn count_fencing_levels<'a>(devices: impl Iterator<Item = &'a DeviceSpec>) -> BTreeMap<String, u32> {
+fn count_fencing_levels<'a>(
+    devices: impl Iterator<Item = &'a DeviceSpec>,
+) -> BTreeMap<String, u32> {
     let mut counts = BTreeMap::new();
     for device in devices {
-        *counts.entry(device.fencing.level().to_string()).or_default() += 1;
+        *counts
+            .entry(device.fencing.level().to_string())
+            .or_default() += 1;
     }
     counts
 }
 
 /// Returns why the current owner got the segment, or why the last owner lost it.
 fn cause(machine: &Machine, name: &str, ownership: Ownership) -> Option<TakeoverCause> {
-    let granted = || machine.takeovers().rev().find(|record| record.segment == name && record.epoch == ownership.epoch);
-    ownership.vacancy.map(|vacancy| vacancy.cause).or_else(|| ownership.owner.and_then(|_| granted()).map(|record| record.cause))
+    let granted = || {
+        machine
+            .takeovers()
+            .rev()
+            .find(|record| record.segment == name && record.epoch == ownership.epoch)
+    };
+    ownership.vacancy.map(|vacancy| vacancy.cause).or_else(|| {
+        ownership
+            .owner
+            .and_then(|_| granted())
+            .map(|record| record.cause)
+    })
 }
 
-/// Estimates the owner's remaining lease from the last renewal that this node has applied. It is accurate as far as this node's clock
-/// agrees with the leader's.
+/// Estimates the owner's remaining lease from the last renewal that this node has applied. It is
+/// accurate as far as this node's clock agrees with the leader's.
 fn lease_remaining(machine: &Machine, ownership: Ownership, now: Timestamp) -> Option<Duration> {
-    let session = machine.session(ownership.owner?).filter(|session| session.alive && session.id == ownership.session)?;
-    Some(session.renewed.saturating_add(session.terms.lease).saturating_since(now).min(session.terms.lease))
+    let session = machine
+        .session(ownership.owner?)
+        .filter(|session| session.alive && session.id == ownership.session)?;
+    Some(
+        session
+            .renewed
+            .saturating_add(session.terms.lease)
+            .saturating_since(now)
+            .min(session.terms.lease),
+    )
 }
 
 fn millis(span: Duration) -> u64 {
@@ -108,24 +167,39 @@ fn placement(machine: &Machine, name: &str, now: Timestamp) -> Option<v1::Placem
     let candidate = |candidate: &Candidate| v1::CandidateStatus {
         node: machine.node_name(candidate.node),
         eligible: candidate.eligible,
-        why: match machine.missing_driver(candidate.node, name).filter(|_| candidate.reason == PlacementReason::LacksDriver) {
-            Some(python) => format!("lacks {} ({}): run `labkeeper driver install` there", python.code, python.digest),
+        why: match machine
+            .missing_driver(candidate.node, name)
+            .filter(|_| candidate.reason == PlacementReason::LacksDriver)
+        {
+            Some(python) => format!(
+                "lacks {} ({}): run `labkeeper driver install` there",
+                python.code, python.digest
+            ),
             None => describe_candidate(candidate.reason, now),
         },
     };
     Some(v1::PlacementStatus {
-        choice: placement.choice.map(|id| machine.node_name(id)).unwrap_or_default(),
+        choice: placement
+            .choice
+            .map(|id| machine.node_name(id))
+            .unwrap_or_default(),
         candidates: placement.candidates.iter().map(candidate).collect(),
         in_words: placement.summary,
     })
 }
 
-/// Describes why a candidate is or is not chosen. Waiting times are given relative to now instead of as dates.
+/// Describes why a candidate is or is not chosen. Waiting times are given relative to now instead
+/// of as dates.
 fn describe_candidate(reason: PlacementReason, now: Timestamp) -> String {
-    let in_seconds = |until: Timestamp| format!("{:.0} s", until.saturating_since(now).as_secs_f64().ceil());
+    let in_seconds =
+        |until: Timestamp| format!("{:.0} s", until.saturating_since(now).as_secs_f64().ceil());
     match reason {
-        PlacementReason::FailbackPending { until } => format!("is its home node; failback in {}", in_seconds(until)),
-        PlacementReason::ReachesMore { from, .. } if from > now => format!("{reason}, and gets it in {}", in_seconds(from)),
+        PlacementReason::FailbackPending { until } => {
+            format!("is its home node; failback in {}", in_seconds(until))
+        }
+        PlacementReason::ReachesMore { from, .. } if from > now => {
+            format!("{reason}, and gets it in {}", in_seconds(from))
+        }
         other => other.to_string(),
     }
 }
@@ -138,9 +212,22 @@ mod tests {
     fn waiting_times_are_counted_from_now() {
         let now = Timestamp::from_millis(100_000);
         let later = Timestamp::from_millis(111_001);
-        assert_eq!(describe_candidate(PlacementReason::FailbackPending { until: later }, now), "is its home node; failback in 12 s");
-        let more = describe_candidate(PlacementReason::ReachesMore { reached: 3, total: 4, from: later }, now);
-        assert_eq!(more, "reaches 3 of 4 devices, clearly more than the owner, and gets it in 12 s");
+        assert_eq!(
+            describe_candidate(PlacementReason::FailbackPending { until: later }, now),
+            "is its home node; failback in 12 s"
+        );
+        let more = describe_candidate(
+            PlacementReason::ReachesMore {
+                reached: 3,
+                total: 4,
+                from: later,
+            },
+            now,
+        );
+        assert_eq!(
+            more,
+            "reaches 3 of 4 devices, clearly more than the owner, and gets it in 12 s"
+        );
         assert_eq!(describe_candidate(PlacementReason::Owner, now), "owns it");
     }
 }

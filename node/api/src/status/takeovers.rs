@@ -6,23 +6,34 @@ use labkeeper_machine::state::TakeoverRecord;
 use labkeeper_model::Timestamp;
 use labkeeper_proto::v1;
 
-/// Maximum number of takeovers in a status response. A failing node causes about ten, so this covers the last two node failures.
+/// Maximum number of takeovers in a status response. A failing node causes about ten, so this
+/// covers the last two node failures.
 const TAKEOVERS_SHOWN: usize = 20;
 
 /// Returns the latest takeovers, newest first.
 pub(super) fn latest(machine: &Machine) -> Vec<v1::TakeoverStatus> {
-    machine.takeovers().rev().take(TAKEOVERS_SHOWN).map(|record| status(machine, record)).collect()
+    machine
+        .takeovers()
+        .rev()
+        .take(TAKEOVERS_SHOWN)
+        .map(|record| status(machine, record))
+        .collect()
 }
 
 /// Converts one takeover.
 #[must_use]
 pub fn status(machine: &Machine, record: &TakeoverRecord) -> v1::TakeoverStatus {
     let began = record.began();
-    let elapsed_ms = |time: Timestamp| u64::try_from(time.saturating_since(began).as_millis()).unwrap_or(u64::MAX);
+    let elapsed_ms = |time: Timestamp| {
+        u64::try_from(time.saturating_since(began).as_millis()).unwrap_or(u64::MAX)
+    };
     let report = record.report;
     v1::TakeoverStatus {
         segment: record.segment.clone(),
-        from: record.from.map(|id| machine.node_name(id)).unwrap_or_default(),
+        from: record
+            .from
+            .map(|id| machine.node_name(id))
+            .unwrap_or_default(),
         to: machine.node_name(record.to),
         epoch: record.epoch.0,
         cause: wire::cause(record.cause).into(),

@@ -1,5 +1,6 @@
-//! Encodes a message field by field, and starts a new message when one is full. A message can be split between entries of repeated fields,
-//! and the parts together carry the same data. Does no I/O.
+//! Encodes a message field by field, and starts a new message when one is full. A message can be
+//! split between entries of repeated fields, and the parts together carry the same data. Does no
+//! I/O.
 
 use crate::pagination::PageBudget;
 use prost::Message;
@@ -15,10 +16,15 @@ pub(super) struct PageEncoder {
 }
 
 impl PageEncoder {
-    /// Limits each message to `size` entries and to a byte size that every client accepts. If `size` is 0, produces one message of any
-    /// size.
+    /// Limits each message to `size` entries and to a byte size that every client accepts. If
+    /// `size` is 0, produces one message of any size.
     pub(super) fn new(size: u32) -> Self {
-        Self { size, budget: PageBudget::new(size), current: vec![], done: vec![] }
+        Self {
+            size,
+            budget: PageBudget::new(size),
+            current: vec![],
+            done: vec![],
+        }
     }
 
     /// Adds an entry to a repeated message field.
@@ -39,7 +45,11 @@ impl PageEncoder {
             self.end_page();
             self.budget.try_add(length);
         }
-        encoding::encode_key(field, encoding::WireType::LengthDelimited, &mut self.current);
+        encoding::encode_key(
+            field,
+            encoding::WireType::LengthDelimited,
+            &mut self.current,
+        );
         encoding::encode_varint(length as u64, &mut self.current);
     }
 
@@ -72,17 +82,34 @@ mod tests {
 
     #[test]
     fn pages_contain_all_entries_and_respect_the_limits() {
-        let reading = |n: usize| TagReading { tag: format!("s/d/{n}"), description: "x".repeat(700_000 * (n % 2)), ..Default::default() };
+        let reading = |n: usize| TagReading {
+            tag: format!("s/d/{n}"),
+            description: "x".repeat(700_000 * (n % 2)),
+            ..Default::default()
+        };
         let all: Vec<TagReading> = (0..9).map(reading).collect();
         let lengths = |size| {
             let mut pages = PageEncoder::new(size);
             pages.add_text(4, "s/d/gone");
             all.iter().for_each(|reading| pages.add(1, reading));
             pages.end_page();
-            let messages: Vec<_> = pages.finish().into_iter().map(|bytes| WatchTagsResponse::decode(bytes).expect("a message")).collect();
+            let messages: Vec<_> = pages
+                .finish()
+                .into_iter()
+                .map(|bytes| WatchTagsResponse::decode(bytes).expect("a message"))
+                .collect();
             assert_eq!(messages[0].removed, ["s/d/gone"]);
-            assert_eq!(messages.iter().flat_map(|message| message.readings.clone()).collect::<Vec<_>>(), all);
-            messages.iter().map(|message| message.readings.len()).collect::<Vec<_>>()
+            assert_eq!(
+                messages
+                    .iter()
+                    .flat_map(|message| message.readings.clone())
+                    .collect::<Vec<_>>(),
+                all
+            );
+            messages
+                .iter()
+                .map(|message| message.readings.len())
+                .collect::<Vec<_>>()
         };
         assert_eq!(lengths(0), [9]);
         assert_eq!(lengths(4), [4, 4, 1]);

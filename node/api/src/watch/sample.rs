@@ -1,8 +1,9 @@
 //! Encodes a `TagSample` in one pass. Does no I/O.
 //!
-//! The generated code computes the length of each nested message before it writes it, three times for the innermost, and writes byte by
-//! byte. That is a third of the cost of a watcher at 100,000 samples per second. Except for text values, samples are so short that each
-//! length takes one byte. This encoder fills in that byte afterwards.
+//! The generated code computes the length of each nested message before it writes it, three times
+//! for the innermost, and writes byte by byte. That is a third of the cost of a watcher at 100,000
+//! samples per second. Except for text values, samples are so short that each length takes one
+//! byte. This encoder fills in that byte afterwards.
 
 use labkeeper_proto::v1::{self, value::Kind};
 use prost::Message as _;
@@ -21,7 +22,10 @@ const NUMBER: u8 = 0x21;
 /// Appends the same bytes that the generated code would produce.
 pub(super) fn encode(message: &v1::TagSample, out: &mut Vec<u8>) {
     let v1::TagSample { tag, sample } = message;
-    let (Ok(tag_bytes @ 1..0x80), Some(short)) = (u8::try_from(tag.len()), sample.as_ref().and_then(ShortSample::encode)) else {
+    let (Ok(tag_bytes @ 1..0x80), Some(short)) = (
+        u8::try_from(tag.len()),
+        sample.as_ref().and_then(ShortSample::encode),
+    ) else {
         return message.encode_raw(out);
     };
     out.extend_from_slice(&[TAG, tag_bytes]);
@@ -39,14 +43,23 @@ struct ShortSample {
 
 impl ShortSample {
     fn encode(sample: &v1::Sample) -> Option<Self> {
-        let v1::Sample { time_unix_ns: time @ 1.., value: Some(v1::Value { kind }), quality: quality @ 1.. } = sample else { return None };
+        let v1::Sample {
+            time_unix_ns: time @ 1..,
+            value: Some(v1::Value { kind }),
+            quality: quality @ 1..,
+        } = sample
+        else {
+            return None;
+        };
         let mut short = Self::default();
         short.put_varint(TIME, time.cast_unsigned());
         short.put([VALUE, 0]);
         let value_from = short.length;
         match *kind.as_ref()? {
             Kind::Boolean(value) => short.put_varint(BOOLEAN, value.into()),
-            Kind::Integer(value) => short.put_varint(INTEGER, ((value << 1) ^ (value >> 63)).cast_unsigned()),
+            Kind::Integer(value) => {
+                short.put_varint(INTEGER, ((value << 1) ^ (value >> 63)).cast_unsigned())
+            }
             Kind::Unsigned(value) => short.put_varint(UNSIGNED, value),
             Kind::Number(value) => {
                 short.put([NUMBER]);
@@ -80,14 +93,44 @@ mod tests {
 
     #[test]
     fn encoding_matches_generated_code_at_all_boundaries() {
-        let of_each_kind =
-            |n: i64| [Kind::Boolean(n > 0), Kind::Integer(n), Kind::Unsigned(n as u64), Kind::Number(n as f64), Kind::Text(n.to_string())];
-        let times = [i64::MIN, -1, 0, 127, 128, 1_798_000_000_123_456_789, i64::MAX];
-        let kinds: Vec<_> = times.into_iter().flat_map(of_each_kind).map(Some).chain([None]).collect();
+        let of_each_kind = |n: i64| {
+            [
+                Kind::Boolean(n > 0),
+                Kind::Integer(n),
+                Kind::Unsigned(n as u64),
+                Kind::Number(n as f64),
+                Kind::Text(n.to_string()),
+            ]
+        };
+        let times = [
+            i64::MIN,
+            -1,
+            0,
+            127,
+            128,
+            1_798_000_000_123_456_789,
+            i64::MAX,
+        ];
+        let kinds: Vec<_> = times
+            .into_iter()
+            .flat_map(of_each_kind)
+            .map(Some)
+            .chain([None])
+            .collect();
         for (kind, time_unix_ns) in kinds.iter().flat_map(|kind| times.map(|time| (kind, time))) {
-            for (name_bytes, quality) in [0, 1, 127, 128].into_iter().flat_map(|name| [-1, 0, 1, i32::MAX].map(|quality| (name, quality))) {
-                let sample = v1::Sample { time_unix_ns, value: Some(v1::Value { kind: kind.clone() }), quality };
-                let message = v1::TagSample { tag: "t".repeat(name_bytes), sample: Some(sample) };
+            for (name_bytes, quality) in [0, 1, 127, 128]
+                .into_iter()
+                .flat_map(|name| [-1, 0, 1, i32::MAX].map(|quality| (name, quality)))
+            {
+                let sample = v1::Sample {
+                    time_unix_ns,
+                    value: Some(v1::Value { kind: kind.clone() }),
+                    quality,
+                };
+                let message = v1::TagSample {
+                    tag: "t".repeat(name_bytes),
+                    sample: Some(sample),
+                };
                 let mut bytes = vec![];
                 encode(&message, &mut bytes);
                 assert_eq!(bytes, message.encode_to_vec(), "{message:?}");

@@ -1,4 +1,5 @@
-//! Opens a connection to one node, with the TLS and token settings that [`crate::client::trust`] chooses. Every call on it carries the token.
+//! Opens a connection to one node, with the TLS and token settings that [`crate::client::trust`]
+//! chooses. Every call on it carries the token.
 
 use crate::client::failure::{Failure, FailureKind};
 use crate::client::trust::Trust;
@@ -13,8 +14,8 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
 use tonic::{Request, Status};
 
-/// The timeout for each of the two connections: the one that fetches the certificate and the one that carries the calls. A lab network
-/// needs milliseconds, and a lost packet adds one second.
+/// The timeout for each of the two connections: the one that fetches the certificate and the one
+/// that carries the calls. A lab network needs milliseconds, and a lost packet adds one second.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The channel type of all gRPC clients.
@@ -43,48 +44,98 @@ pub(crate) fn is_socket(endpoint: &str) -> bool {
 ///
 /// # Errors
 /// Fails if the node is unreachable or untrusted.
-pub(crate) async fn open(endpoint: &str, limit: Duration, trust: &Trust) -> Result<Channel, Failure> {
+pub(crate) async fn open(
+    endpoint: &str,
+    limit: Duration,
+    trust: &Trust,
+) -> Result<Channel, Failure> {
     with_timeout(endpoint, limit, async {
         if is_socket(endpoint) {
-            let channel = dial(endpoint, "localhost", Route::Socket(endpoint.into())).await.map_err(with_socket_hint)?;
+            let channel = dial(endpoint, "localhost", Route::Socket(endpoint.into()))
+                .await
+                .map_err(with_socket_hint)?;
             return Ok(Channel::new(channel, Bearer(None)));
         }
-        let presented = if trust.is_empty() { None } else { fetch_ca(endpoint).await? };
+        let presented = if trust.is_empty() {
+            None
+        } else {
+            fetch_ca(endpoint).await?
+        };
         let security = trust.security_for(endpoint, presented.as_ref())?;
-        let route = presented.filter(|_| security.tls).map_or(Route::Plaintext, |ca| Route::Tls(Tls::trusting(&ca)));
-        let bearer = security.token.map(|token| format!("Bearer {token}").parse()).transpose();
-        let bearer =
-            bearer.map_err(|_| Failure::new(FailureKind::Final, ErrorCode::BadToken, "the token in credentials.toml is malformed"))?;
-        Ok(Channel::new(dial(endpoint, endpoint, route).await?, Bearer(bearer)))
+        let route = presented
+            .filter(|_| security.tls)
+            .map_or(Route::Plaintext, |ca| Route::Tls(Tls::trusting(&ca)));
+        let bearer = security
+            .token
+            .map(|token| format!("Bearer {token}").parse())
+            .transpose();
+        let bearer = bearer.map_err(|_| {
+            Failure::new(
+                FailureKind::Final,
+                ErrorCode::BadToken,
+                "the token in credentials.toml is malformed",
+            )
+        })?;
+        Ok(Channel::new(
+            dial(endpoint, endpoint, route).await?,
+            Bearer(bearer),
+        ))
     })
     .await
 }
 
-/// Returns the certificate authority that signed a node's certificate, or `None` if the node does not support TLS. Sends only the
-/// handshake.
+/// Returns the certificate authority that signed a node's certificate, or `None` if the node does
+/// not support TLS. Sends only the handshake.
 ///
 /// # Errors
 /// Fails if the node is unreachable.
 pub(crate) async fn fetch_ca(endpoint: &str) -> Result<Option<Ca>, Failure> {
     with_timeout(endpoint, CONNECT_TIMEOUT, async {
-        fetch_unverified_ca(endpoint).await.map(Some).or_else(|error| match error.kind() {
-            ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Ok(None),
-            _ => Err(Failure::unreachable(endpoint, &root_cause(&error))),
-        })
+        fetch_unverified_ca(endpoint)
+            .await
+            .map(Some)
+            .or_else(|error| match error.kind() {
+                ErrorKind::InvalidData
+                | ErrorKind::UnexpectedEof
+                | ErrorKind::ConnectionReset
+                | ErrorKind::BrokenPipe => Ok(None),
+                _ => Err(Failure::unreachable(endpoint, &root_cause(&error))),
+            })
     })
     .await
 }
 
-async fn dial(endpoint: &str, host: &str, route: Route) -> Result<tonic::transport::Channel, Failure> {
-    let connect_error = |error: &dyn std::error::Error| Failure::unreachable(endpoint, &root_cause(error));
+async fn dial(
+    endpoint: &str,
+    host: &str,
+    route: Route,
+) -> Result<tonic::transport::Channel, Failure> {
+    let connect_error =
+        |error: &dyn std::error::Error| Failure::unreachable(endpoint, &root_cause(error));
     let target = Endpoint::from_shared(format!("http://{host}"))
-        .and_then(|target| target.tcp_nodelay(true).user_agent(concat!("labkeeper/", env!("CARGO_PKG_VERSION"))))
+        .and_then(|target| {
+            target
+                .tcp_nodelay(true)
+                .user_agent(concat!("labkeeper/", env!("CARGO_PKG_VERSION")))
+        })
         .map_err(|error| connect_error(&error))?;
-    with_timeout(endpoint, CONNECT_TIMEOUT, async { route.connect(target).await.map_err(|error| connect_error(&error)) }).await
+    with_timeout(endpoint, CONNECT_TIMEOUT, async {
+        route
+            .connect(target)
+            .await
+            .map_err(|error| connect_error(&error))
+    })
+    .await
 }
 
-async fn with_timeout<T>(endpoint: &str, limit: Duration, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    timeout(limit, Box::pin(work)).await.unwrap_or_else(|_| Err(Failure::unreachable(endpoint, "connection timed out")))
+async fn with_timeout<T>(
+    endpoint: &str,
+    limit: Duration,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    timeout(limit, Box::pin(work))
+        .await
+        .unwrap_or_else(|_| Err(Failure::unreachable(endpoint, "connection timed out")))
 }
 
 pub(crate) fn with_socket_hint(mut failure: Failure) -> Failure {
@@ -92,7 +143,8 @@ pub(crate) fn with_socket_hint(mut failure: Failure) -> Failure {
     failure
 }
 
-/// Returns the message of the root cause, because "Connection refused" is more useful than "transport error".
+/// Returns the message of the root cause, because "Connection refused" is more useful than
+/// "transport error".
 pub(crate) fn root_cause(error: &dyn std::error::Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {

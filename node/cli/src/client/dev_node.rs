@@ -1,6 +1,7 @@
 //! Finds the node that `labkeeper dev` runs for the current directory or one of its parents.
 //!
-//! `dev` writes the node's port into a file, and locks that file for as long as it runs. The Python client applies the same rules.
+//! `dev` writes the node's port into a file, and locks that file for as long as it runs. The Python
+//! client applies the same rules.
 
 use super::ENDPOINT_DEFAULT;
 use std::fs::{File, TryLockError};
@@ -13,7 +14,10 @@ const PORT_FILE: &str = ".labkeeper/port";
 /// Returns the endpoint to use if the user has named none.
 pub(super) fn default_endpoint() -> &'static str {
     static ENDPOINT: LazyLock<Option<String>> = LazyLock::new(|| {
-        let port = std::env::current_dir().ok()?.ancestors().find_map(running_port)?;
+        let port = std::env::current_dir()
+            .ok()?
+            .ancestors()
+            .find_map(running_port)?;
         Some(format!("127.0.0.1:{port}"))
     });
     ENDPOINT.as_deref().unwrap_or(ENDPOINT_DEFAULT)

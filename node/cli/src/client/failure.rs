@@ -39,48 +39,91 @@ impl Failure {
     #[must_use]
     pub(crate) fn new(kind: FailureKind, code: ErrorCode, message: impl Into<String>) -> Self {
         let (code, remedy) = (code.to_string(), code.remedy().to_owned());
-        Self { kind, error: v1::Error { code, message: message.into(), remedy } }
+        Self {
+            kind,
+            error: v1::Error {
+                code,
+                message: message.into(),
+                remedy,
+            },
+        }
     }
 
     /// Creates the failure for a connection to `endpoint` that could not be established.
     #[must_use]
     pub(crate) fn unreachable(endpoint: &str, reason: &str) -> Self {
-        Self::new(FailureKind::Unreachable, ErrorCode::NodeUnreachable, format!("{endpoint}: {reason}"))
+        Self::new(
+            FailureKind::Unreachable,
+            ErrorCode::NodeUnreachable,
+            format!("{endpoint}: {reason}"),
+        )
     }
 
     /// Creates the failure for a request that was sent to `endpoint` and timed out.
     #[must_use]
     pub(crate) fn timed_out(endpoint: &str) -> Self {
-        Self::new(FailureKind::InDoubt, ErrorCode::NodeUnreachable, format!("{endpoint}: request timed out"))
+        Self::new(
+            FailureKind::InDoubt,
+            ErrorCode::NodeUnreachable,
+            format!("{endpoint}: request timed out"),
+        )
     }
 
     /// Classifies the error status that `endpoint` returned.
     #[must_use]
     pub(crate) fn from_status(endpoint: &str, status: &Status) -> Self {
-        let Some(error) = Self::node_error(status) else { return Self::without_code(endpoint, status) };
-        let code = error.code.strip_prefix("LAB").and_then(|n| n.parse().ok()).and_then(ErrorCode::from_number);
+        let Some(error) = Self::node_error(status) else {
+            return Self::without_code(endpoint, status);
+        };
+        let code = error
+            .code
+            .strip_prefix("LAB")
+            .and_then(|n| n.parse().ok())
+            .and_then(ErrorCode::from_number);
         let kind = match code {
-            Some(ErrorCode::NoLeader | ErrorCode::NotInitialised | ErrorCode::Overloaded) => FailureKind::Retryable,
+            Some(ErrorCode::NoLeader | ErrorCode::NotInitialised | ErrorCode::Overloaded) => {
+                FailureKind::Retryable
+            }
             // A follower returns these if its connection to the leader broke during the request.
             Some(ErrorCode::CommitTimedOut | ErrorCode::NodeUnreachable) => FailureKind::InDoubt,
             _ => FailureKind::Final,
         };
-        Self { kind, error: v1::Error { message: format!("{endpoint}: {}", error.message), ..error } }
+        Self {
+            kind,
+            error: v1::Error {
+                message: format!("{endpoint}: {}", error.message),
+                ..error
+            },
+        }
     }
 
     /// Extracts the Labkeeper error from a status. Returns `None` for a transport error.
     #[must_use]
     pub(crate) fn node_error(status: &Status) -> Option<v1::Error> {
-        let info = status.get_details_error_info().filter(|info| info.reason.starts_with("LAB"))?;
+        let info = status
+            .get_details_error_info()
+            .filter(|info| info.reason.starts_with("LAB"))?;
         let remedy = info.metadata.get("remedy").cloned().unwrap_or_default();
-        Some(v1::Error { code: info.reason, message: status.message().to_owned(), remedy })
+        Some(v1::Error {
+            code: info.reason,
+            message: status.message().to_owned(),
+            remedy,
+        })
     }
 
-    /// Classifies a status without a Labkeeper error code: a transport error, or a response from a server that is not a node.
+    /// Classifies a status without a Labkeeper error code: a transport error, or a response from a
+    /// server that is not a node.
     fn without_code(endpoint: &str, status: &Status) -> Self {
         let message = format!("{endpoint}: {}", message_with_causes(status));
-        // tonic reports these when the response is a web page, or an HTTP error without a gRPC status.
-        if ["invalid compression flag", "mapped from HTTP status code 40"].iter().any(|sign| message.contains(sign)) {
+        // tonic reports these when the response is a web page, or an HTTP error without a gRPC
+        // status.
+        if [
+            "invalid compression flag",
+            "mapped from HTTP status code 40",
+        ]
+        .iter()
+        .any(|sign| message.contains(sign))
+        {
             let mut failure = Self::new(
                 FailureKind::Final,
                 ErrorCode::BadRequest,
@@ -91,15 +134,19 @@ impl Failure {
             return failure;
         }
         match status.code() {
-            Code::Unavailable | Code::Cancelled | Code::Unknown | Code::DeadlineExceeded | Code::Aborted => {
-                Self::new(FailureKind::InDoubt, ErrorCode::NodeUnreachable, message)
-            }
+            Code::Unavailable
+            | Code::Cancelled
+            | Code::Unknown
+            | Code::DeadlineExceeded
+            | Code::Aborted => Self::new(FailureKind::InDoubt, ErrorCode::NodeUnreachable, message),
             Code::Unimplemented => Self::new(
                 FailureKind::Final,
                 ErrorCode::BadRequest,
                 format!("{message}: the server is not a Labkeeper node of this version"),
             ),
-            Code::ResourceExhausted | Code::OutOfRange => Self::new(FailureKind::Final, ErrorCode::TooLarge, message),
+            Code::ResourceExhausted | Code::OutOfRange => {
+                Self::new(FailureKind::Final, ErrorCode::TooLarge, message)
+            }
             _ => Self::new(FailureKind::Final, ErrorCode::Internal, message),
         }
     }
@@ -107,17 +154,26 @@ impl Failure {
     /// Returns the error code, if this version knows it.
     #[must_use]
     pub(crate) fn code(&self) -> Option<ErrorCode> {
-        self.error.code.strip_prefix("LAB").and_then(|n| n.parse().ok()).and_then(ErrorCode::from_number)
+        self.error
+            .code
+            .strip_prefix("LAB")
+            .and_then(|n| n.parse().ok())
+            .and_then(ErrorCode::from_number)
     }
 
-    /// Keeps the node's `earlier` error if this attempt got no response. The last attempt has only the rest of the time, so its timeout
-    /// does not show that the node is unreachable. An outcome that is in doubt stays in doubt.
+    /// Keeps the node's `earlier` error if this attempt got no response. The last attempt has only
+    /// the rest of the time, so its timeout does not show that the node is unreachable. An outcome
+    /// that is in doubt stays in doubt.
     #[must_use]
     pub(crate) fn after(self, earlier: Option<&Self>, is_time_up: bool) -> Self {
         const IN_DOUBT: &str = "; a later attempt got no response, so its outcome is unknown";
         let is_silent = |failure: &Self| failure.code() == Some(ErrorCode::NodeUnreachable);
         let is_in_doubt = self.kind == FailureKind::InDoubt;
-        let Some(earlier) = earlier.filter(|earlier| !is_silent(earlier) && !earlier.is_persistent()) else { return self };
+        let Some(earlier) =
+            earlier.filter(|earlier| !is_silent(earlier) && !earlier.is_persistent())
+        else {
+            return self;
+        };
         let has_no_response = is_silent(&self) && (is_in_doubt || is_time_up);
         if !has_no_response {
             return self;
@@ -126,17 +182,22 @@ impl Failure {
         if is_in_doubt && earlier.kind != FailureKind::InDoubt {
             error.message.push_str(IN_DOUBT);
         }
-        Self { kind: self.kind.max(earlier.kind), error }
+        Self {
+            kind: self.kind.max(earlier.kind),
+            error,
+        }
     }
 
-    /// Checks whether an immediate retry is pointless, because the node is unreachable or belongs to no cluster.
+    /// Checks whether an immediate retry is pointless, because the node is unreachable or belongs
+    /// to no cluster.
     #[must_use]
     pub(crate) fn is_persistent(&self) -> bool {
         self.kind == FailureKind::Unreachable || self.code() == Some(ErrorCode::NotInitialised)
     }
 }
 
-/// Returns the status message followed by its causes, because tonic's "transport error" alone is not informative.
+/// Returns the status message followed by its causes, because tonic's "transport error" alone is
+/// not informative.
 fn message_with_causes(status: &Status) -> String {
     let mut text = status.message().to_owned();
     let mut source = std::error::Error::source(status);
@@ -171,13 +232,25 @@ mod tests {
         assert_eq!(kind_of(ErrorCode::CommitTimedOut), FailureKind::InDoubt);
         assert_eq!(kind_of(ErrorCode::NodeUnreachable), FailureKind::InDoubt);
         assert_eq!(kind_of(ErrorCode::OutOfLimits), FailureKind::Final);
-        assert_eq!(Failure::from_status("a:1", &Status::unavailable("broken pipe")).kind, FailureKind::InDoubt);
-        assert_eq!(Failure::from_status("a:1", &Status::unimplemented("what?")).kind, FailureKind::Final);
+        assert_eq!(
+            Failure::from_status("a:1", &Status::unavailable("broken pipe")).kind,
+            FailureKind::InDoubt
+        );
+        assert_eq!(
+            Failure::from_status("a:1", &Status::unimplemented("what?")).kind,
+            FailureKind::Final
+        );
     }
 
     #[test]
     fn node_error_is_printed_with_code_message_and_remedy() {
-        let failure = Failure::from_status("a:1", &Status::from(ApiError::new(ErrorCode::UnknownNode, "there is no node lab-z")));
+        let failure = Failure::from_status(
+            "a:1",
+            &Status::from(ApiError::new(
+                ErrorCode::UnknownNode,
+                "there is no node lab-z",
+            )),
+        );
         assert_eq!(
             CliError::from(failure).to_string(),
             "LAB4005 unknown_node: a:1: there is no node lab-z; see `labkeeper cluster status`"

@@ -5,8 +5,9 @@
 //!           \__ the first response wins
 //! ```
 //!
-//! Followers forward requests to the leader, so any node can serve a request. This module handles nodes that are down, frozen or without a
-//! leader. A request that is not idempotent is never in flight at two nodes: it goes to a node that has just responded to a health check.
+//! Followers forward requests to the leader, so any node can serve a request. This module handles
+//! nodes that are down, frozen or without a leader. A request that is not idempotent is never in
+//! flight at two nodes: it goes to a node that has just responded to a health check.
 //! [`crate::client::failure`] classifies the failures.
 
 pub(crate) mod connection;
@@ -41,18 +42,20 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 use trust::Trust;
 
-/// The minimum time that a node gets to respond while other nodes remain to be tried. With the default timing, an election takes at most 2
-/// x 600 ms, and most take less than half of that.
+/// The minimum time that a node gets to respond while other nodes remain to be tried. With the
+/// default timing, an election takes at most 2 x 600 ms, and most take less than half of that.
 const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_millis(700);
-/// How long to wait for a node before also sending the request to the next one. A response takes milliseconds, and a commit on slow disks
-/// about 50 ms. Even if two of three nodes are frozen, the user waits less than half a second.
+/// How long to wait for a node before also sending the request to the next one. A response takes
+/// milliseconds, and a commit on slow disks about 50 ms. Even if two of three nodes are frozen, the
+/// user waits less than half a second.
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
-/// The pause between two rounds. During a quick election of 300 ms, a client retries at most six times.
+/// The pause between two rounds. During a quick election of 300 ms, a client retries at most six
+/// times.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The number of tags or alarms requested per page. A node returns fewer if they are large.
 pub(super) const PAGE_SIZE: u32 = 5_000;
-/// The largest accepted response. Version 0.1 has no pagination and sends 3 MB for 10,000 tags of 300 bytes each. A response of twenty
-/// times that size indicates an error.
+/// The largest accepted response. Version 0.1 has no pagination and sends 3 MB for 10,000 tags of
+/// 300 bytes each. A response of twenty times that size indicates an error.
 pub(super) const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The address of the node on this host.
@@ -61,7 +64,8 @@ pub(super) const ENDPOINT_DEFAULT: &str = "127.0.0.1:7600";
 /// Options shared by all commands that connect to a node.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ClientArgs {
-    /// Nodes to connect to, tried in order. On a node's own host, the path of its admin.sock works without a login
+    /// Nodes to connect to, tried in order. On a node's own host, the path of its admin.sock works
+    /// without a login
     #[arg(long, env = "LABKEEPER_ENDPOINTS", value_name = "HOST:PORT", value_delimiter = ',', default_value = dev_node::default_endpoint())]
     pub(super) endpoint: Vec<String>,
     /// How long to keep retrying before giving up
@@ -82,21 +86,34 @@ impl ClientArgs {
         self.actor.clone().unwrap_or_else(whoami)
     }
 
-    /// Makes these options global, so they are accepted before and after any subcommand. Commands that contact no node ignore them, so a
-    /// script can put them in front of every command.
+    /// Makes these options global, so they are accepted before and after any subcommand. Commands
+    /// that contact no node ignore them, so a script can put them in front of every command.
     #[must_use]
     pub(super) fn make_global(command: clap::Command) -> clap::Command {
         let client_options = Self::augment_args(clap::Command::new(""));
-        add_missing_args(command, &client_options.get_arguments().map(|arg| arg.clone().global(true)).collect::<Vec<_>>())
+        add_missing_args(
+            command,
+            &client_options
+                .get_arguments()
+                .map(|arg| arg.clone().global(true))
+                .collect::<Vec<_>>(),
+        )
     }
 }
 
-/// Recursively adds the options of `common` that a command lacks. They appear in the top-level help and are hidden in that of subcommands.
+/// Recursively adds the options of `common` that a command lacks. They appear in the top-level help
+/// and are hidden in that of subcommands.
 fn add_missing_args(command: clap::Command, common: &[clap::Arg]) -> clap::Command {
-    let is_missing = |arg: &&clap::Arg| command.get_arguments().all(|other| other.get_id() != arg.get_id());
+    let is_missing = |arg: &&clap::Arg| {
+        command
+            .get_arguments()
+            .all(|other| other.get_id() != arg.get_id())
+    };
     let missing: Vec<_> = common.iter().filter(is_missing).cloned().collect();
     let hidden: Vec<_> = common.iter().map(|arg| arg.clone().hide(true)).collect();
-    command.args(missing).mut_subcommands(|subcommand| add_missing_args(subcommand, &hidden))
+    command
+        .args(missing)
+        .mut_subcommands(|subcommand| add_missing_args(subcommand, &hidden))
 }
 
 /// Parses a duration greater than zero, such as `5s`.
@@ -116,8 +133,8 @@ pub(super) enum Retry {
     AtMostOnce,
 }
 
-/// Sends a request to one node, given a connection and a timeout, and stores the response. The type is erased so that `Client::race` is
-/// compiled once instead of once per request type.
+/// Sends a request to one node, given a connection and a timeout, and stores the response. The type
+/// is erased so that `Client::race` is compiled once instead of once per request type.
 type AttemptFn<'a> = dyn Fn(Channel, Duration) -> LocalBoxFuture<'a, Result<(), Status>> + 'a;
 
 /// A client for one or more nodes of a cluster.
@@ -144,16 +161,33 @@ impl Client {
     /// Creates a client that retries each request for up to `timeout`.
     ///
     /// # Errors
-    /// Fails if there is no endpoint, an endpoint is neither `host:port` nor a socket path, or the credentials cannot be read.
-    pub(super) fn with_endpoints(endpoints: Vec<String>, timeout: Duration) -> Result<Self, CliError> {
-        match endpoints.iter().find(|endpoint| !is_host_port(endpoint) && !is_socket(endpoint)) {
+    /// Fails if there is no endpoint, an endpoint is neither `host:port` nor a socket path, or the
+    /// credentials cannot be read.
+    pub(super) fn with_endpoints(
+        endpoints: Vec<String>,
+        timeout: Duration,
+    ) -> Result<Self, CliError> {
+        match endpoints
+            .iter()
+            .find(|endpoint| !is_host_port(endpoint) && !is_socket(endpoint))
+        {
             Some(bad) => Err(CliError::usage(
                 ErrorCode::BadRequest,
                 format!("--endpoint {bad:?} is not host:port"),
                 "use an address such as 10.1.0.5:7600, or the path of admin.sock",
             )),
-            None if endpoints.is_empty() => Err(CliError::usage(ErrorCode::BadRequest, "no --endpoint was given", "specify a node")),
-            None => Ok(Self { endpoints, timeout, hedge_delay: HEDGE_DELAY, preferred: AtomicUsize::new(0), trust: Trust::load()? }),
+            None if endpoints.is_empty() => Err(CliError::usage(
+                ErrorCode::BadRequest,
+                "no --endpoint was given",
+                "specify a node",
+            )),
+            None => Ok(Self {
+                endpoints,
+                timeout,
+                hedge_delay: HEDGE_DELAY,
+                preferred: AtomicUsize::new(0),
+                trust: Trust::load()?,
+            }),
         }
     }
 
@@ -170,17 +204,27 @@ impl Client {
     pub(super) fn single_endpoint(&self) -> Result<&str, CliError> {
         match self.endpoints.as_slice() {
             [one] => Ok(one),
-            _ => Err(CliError::usage(ErrorCode::BadRequest, "this command needs exactly one node", "give a single --endpoint")),
+            _ => Err(CliError::usage(
+                ErrorCode::BadRequest,
+                "this command needs exactly one node",
+                "give a single --endpoint",
+            )),
         }
     }
 
-    /// Tries the nodes in turn until one responds. If a node is slow, an idempotent request is also sent to the next one. `request`
-    /// receives a connection and the timeout of the attempt.
+    /// Tries the nodes in turn until one responds. If a node is slow, an idempotent request is also
+    /// sent to the next one. `request` receives a connection and the timeout of the attempt.
     ///
     /// # Errors
-    /// Returns a [`Failure`] if a node returns a final error, no node is reachable, or the timeout expires.
-    pub(super) async fn call<T>(&self, retry: Retry, request: impl AsyncFn(Channel, Duration) -> Result<T, Status>) -> Result<T, Failure> {
-        self.call_until(Instant::now() + self.timeout, retry, request).await
+    /// Returns a [`Failure`] if a node returns a final error, no node is reachable, or the timeout
+    /// expires.
+    pub(super) async fn call<T>(
+        &self,
+        retry: Retry,
+        request: impl AsyncFn(Channel, Duration) -> Result<T, Status>,
+    ) -> Result<T, Failure> {
+        self.call_until(Instant::now() + self.timeout, retry, request)
+            .await
     }
 
     /// As [`Client::call`], but retries until `deadline` instead of for the client's timeout.
@@ -194,30 +238,49 @@ impl Client {
         request: impl AsyncFn(Channel, Duration) -> Result<T, Status>,
     ) -> Result<T, Failure> {
         if retry == Retry::AtMostOnce && self.endpoints.len() > 1 {
-            // The first node to respond to this health check is neither down nor frozen. It becomes the preferred node.
-            self.race(deadline, Retry::Idempotent, &|channel, _| async move { is_ready(channel).await.map(drop) }.boxed_local()).await?;
+            // The first node to respond to this health check is neither down nor frozen. It becomes
+            // the preferred node.
+            self.race(deadline, Retry::Idempotent, &|channel, _| {
+                async move { is_ready(channel).await.map(drop) }.boxed_local()
+            })
+            .await?;
         }
         let response = Cell::new(None);
         let slot = &response;
         let request = &request;
         let send = move |channel, time_left| {
-            async move { request(channel, time_left).await.map(|response| slot.set(Some(response))) }.boxed_local()
+            async move {
+                request(channel, time_left)
+                    .await
+                    .map(|response| slot.set(Some(response)))
+            }
+            .boxed_local()
         };
         self.race(deadline, retry, &send).await?;
-        Ok(response.take().expect("the successful attempt has stored its response"))
+        Ok(response
+            .take()
+            .expect("the successful attempt has stored its response"))
     }
 
-    async fn race(&self, deadline: Instant, retry: Retry, send: &AttemptFn<'_>) -> Result<(), Failure> {
+    async fn race(
+        &self,
+        deadline: Instant,
+        retry: Retry,
+        send: &AttemptFn<'_>,
+    ) -> Result<(), Failure> {
         let count = self.endpoints.len();
         let first = self.preferred.load(Ordering::Relaxed);
-        // The last failure of each node, the nodes with a request in flight, and the nodes still to be tried in this round.
+        // The last failure of each node, the nodes with a request in flight, and the nodes still to
+        // be tried in this round.
         let mut failures: BTreeMap<usize, Failure> = BTreeMap::new();
         let mut in_flight = BTreeSet::new();
         let mut round = VecDeque::new();
         let mut attempts = FuturesUnordered::new();
         let mut next_at = Instant::now();
         loop {
-            let can_start = next_at < deadline && in_flight.len() < count && (in_flight.is_empty() || retry == Retry::Idempotent);
+            let can_start = next_at < deadline
+                && in_flight.len() < count
+                && (in_flight.is_empty() || retry == Retry::Idempotent);
             if in_flight.is_empty() && !can_start {
                 return Err(combine_failures(failures));
             }
@@ -250,7 +313,8 @@ impl Client {
                     if let Some(index) = round.pop_front() {
                         in_flight.insert(index);
                         let time_left = deadline.saturating_duration_since(Instant::now());
-                        // Reserve part of the remaining time only if another node may be tried after a timeout.
+                        // Reserve part of the remaining time only if another node may be tried
+                        // after a timeout.
                         let is_last = count == 1 || retry == Retry::AtMostOnce;
                         let attempt_timeout = if is_last { time_left } else { time_left.min((time_left / 2).max(ATTEMPT_TIMEOUT_MIN)) };
                         attempts.push(async move { (index, attempt_at(&self.endpoints[index], attempt_timeout, &self.trust, send).await) });
@@ -267,11 +331,21 @@ impl Client {
 /// # Errors
 /// Fails if the node does not respond.
 pub(super) async fn is_ready(channel: Channel) -> Result<bool, Status> {
-    let response = HealthClient::new(channel).check(HealthCheckRequest { service: String::new() }).await?;
-    Ok(response.get_ref().status() == tonic_health::pb::health_check_response::ServingStatus::Serving)
+    let response = HealthClient::new(channel)
+        .check(HealthCheckRequest {
+            service: String::new(),
+        })
+        .await?;
+    Ok(response.get_ref().status()
+        == tonic_health::pb::health_check_response::ServingStatus::Serving)
 }
 
-async fn attempt_at(endpoint: &str, attempt_timeout: Duration, trust: &Trust, send: &AttemptFn<'_>) -> Result<(), Failure> {
+async fn attempt_at(
+    endpoint: &str,
+    attempt_timeout: Duration,
+    trust: &Trust,
+    send: &AttemptFn<'_>,
+) -> Result<(), Failure> {
     let deadline = Instant::now() + attempt_timeout;
     let channel = connection::open(endpoint, attempt_timeout, trust).await?;
     let time_left = deadline.saturating_duration_since(Instant::now());
@@ -290,19 +364,34 @@ pub(super) async fn connect(endpoint: &str, time: Duration) -> Result<Channel, C
     Ok(connection::open(endpoint, time, &Trust::load()?).await?)
 }
 
-/// Combines the failures of all nodes into one. A failure from a node that was reached takes precedence over connection errors. If no node
-/// was reached, the message lists them all.
+/// Combines the failures of all nodes into one. A failure from a node that was reached takes
+/// precedence over connection errors. If no node was reached, the message lists them all.
 fn combine_failures(failures: BTreeMap<usize, Failure>) -> Failure {
-    let messages: Vec<String> = failures.values().map(|failure| failure.error.message.clone()).collect();
-    let from_reached_node =
-        failures.into_values().filter(|failure| failure.kind != FailureKind::Unreachable).max_by_key(|failure| failure.kind);
-    from_reached_node.unwrap_or_else(|| Failure::new(FailureKind::Unreachable, ErrorCode::NodeUnreachable, messages.join(", ")))
+    let messages: Vec<String> = failures
+        .values()
+        .map(|failure| failure.error.message.clone())
+        .collect();
+    let from_reached_node = failures
+        .into_values()
+        .filter(|failure| failure.kind != FailureKind::Unreachable)
+        .max_by_key(|failure| failure.kind);
+    from_reached_node.unwrap_or_else(|| {
+        Failure::new(
+            FailureKind::Unreachable,
+            ErrorCode::NodeUnreachable,
+            messages.join(", "),
+        )
+    })
 }
 
 /// Builds the failure for a request that may have been executed and must not be retried.
 fn in_doubt(failure: &Failure) -> Failure {
-    let message = format!("{}; it is unknown whether the request was executed", failure.error.message);
-    let mut unknown_outcome = Failure::new(FailureKind::InDoubt, ErrorCode::CommitTimedOut, message);
+    let message = format!(
+        "{}; it is unknown whether the request was executed",
+        failure.error.message
+    );
+    let mut unknown_outcome =
+        Failure::new(FailureKind::InDoubt, ErrorCode::CommitTimedOut, message);
     "Check the result before you retry.".clone_into(&mut unknown_outcome.error.remedy);
     unknown_outcome
 }

@@ -12,7 +12,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-/// How long to try to reconnect before giving up. It allows for twenty elections with the default timing.
+/// How long to try to reconnect before giving up. It allows for twenty elections with the default
+/// timing.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between two attempts to reconnect.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -26,13 +27,20 @@ pub(crate) async fn reconnect<M, S>(
     ended: Result<Option<M>, Status>,
     open: impl AsyncFn() -> Result<S, Failure>,
 ) -> Result<S, CliError> {
-    let reason = ended.err().map_or_else(|| "closed by the node".to_owned(), |status| status.message().to_owned());
-    note(format!("{command}: the stream was interrupted ({reason}); reconnecting"));
+    let reason = ended.err().map_or_else(
+        || "closed by the node".to_owned(),
+        |status| status.message().to_owned(),
+    );
+    note(format!(
+        "{command}: the stream was interrupted ({reason}); reconnecting"
+    ));
     let deadline = Instant::now() + RECONNECT_TIMEOUT;
     loop {
         match open().await {
             Ok(stream) => return Ok(stream),
-            Err(failure) if failure.kind == FailureKind::Final || Instant::now() >= deadline => return Err(failure.into()),
+            Err(failure) if failure.kind == FailureKind::Final || Instant::now() >= deadline => {
+                return Err(failure.into());
+            }
             Err(_) => sleep(RETRY_PAUSE).await,
         }
     }

@@ -1,4 +1,5 @@
-//! Forms a cluster from the started nodes. It performs only the missing steps of initialize, join and apply.
+//! Forms a cluster from the started nodes. It performs only the missing steps of initialize, join
+//! and apply.
 //!
 //! ```text
 //! sim responds ──► every node responds ──► no node in a cluster? the first initializes one
@@ -25,13 +26,16 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 use tonic::Response;
 
-/// How long a process may take to start. Reading a day of log takes one or two seconds, and ten times that on a busy host.
+/// How long a process may take to start. Reading a day of log takes one or two seconds, and ten
+/// times that on a busy host.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout of an init, a join or an apply. It covers several elections and state transfers on a busy host.
+/// The timeout of an init, a join or an apply. It covers several elections and state transfers on a
+/// busy host.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Waits for the processes, forms the cluster, and applies the site configuration. Returns a client if the site is new.
+/// Waits for the processes, forms the cluster, and applies the site configuration. Returns a client
+/// if the site is new.
 ///
 /// # Errors
 /// Fails if a process exits or does not start, or if the cluster rejects a request.
@@ -46,7 +50,11 @@ pub(super) async fn form_cluster(lab: &mut Lab) -> Result<Option<Client>, CliErr
     let mut non_members = vec![];
     for node in &planned {
         let status = status::fetch(&client(node)?).await?;
-        if status.initialised { members.push(node) } else { non_members.push(node) }
+        if status.initialised {
+            members.push(node)
+        } else {
+            non_members.push(node)
+        }
     }
     if members.is_empty() {
         let first = non_members.remove(0);
@@ -79,10 +87,16 @@ async fn wait_until_listening(process: &mut Process, address: &str) -> Result<()
     while TcpStream::connect(address).await.is_err() {
         let last_line = process.last_log_line();
         if !process.is_running() {
-            return Err(CliError::internal(format!("{} did not start: {last_line}", process.name)));
+            return Err(CliError::internal(format!(
+                "{} did not start: {last_line}",
+                process.name
+            )));
         }
         if Instant::now() > deadline {
-            return Err(CliError::internal(format!("{} is not listening on {address}: {last_line}", process.name)));
+            return Err(CliError::internal(format!(
+                "{} is not listening on {address}: {last_line}",
+                process.name
+            )));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -90,7 +104,11 @@ async fn wait_until_listening(process: &mut Process, address: &str) -> Result<()
 }
 
 async fn init(node: &NodePlan) -> Result<(), CliError> {
-    let init = async |channel, _| ClusterServiceClient::new(channel).init_cluster(v1::InitClusterRequest {}).await;
+    let init = async |channel, _| {
+        ClusterServiceClient::new(channel)
+            .init_cluster(v1::InitClusterRequest {})
+            .await
+    };
     client(node)?.call(Retry::AtMostOnce, init).await?;
     Ok(())
 }
@@ -98,36 +116,57 @@ async fn init(node: &NodePlan) -> Result<(), CliError> {
 async fn join(node: &NodePlan, to: &str) -> Result<(), CliError> {
     let failed = |status| CliError::from(Failure::from_status(&node.grpc, &status));
     let channel = connect(&node.grpc, STEP_TIMEOUT).await?;
-    let request = v1::JoinClusterRequest { to: to.to_owned(), ..Default::default() };
-    let mut stages = ClusterServiceClient::new(channel).join_cluster(request).await.map_err(failed)?.into_inner();
+    let request = v1::JoinClusterRequest {
+        to: to.to_owned(),
+        ..Default::default()
+    };
+    let mut stages = ClusterServiceClient::new(channel)
+        .join_cluster(request)
+        .await
+        .map_err(failed)?
+        .into_inner();
     while stages.message().await.map_err(failed)?.is_some() {}
     Ok(())
 }
 
-/// Waits until every node has a session and can own segments. Otherwise a segment would be assigned to a node other than its home
-/// (preferred) node for 30 seconds.
+/// Waits until every node has a session and can own segments. Otherwise a segment would be assigned
+/// to a node other than its home (preferred) node for 30 seconds.
 async fn wait_for_sessions(client: &Client) -> Result<(), CliError> {
     let deadline = Instant::now() + STEP_TIMEOUT;
     loop {
         let nodes = status::fetch(client).await?.nodes;
-        let Some(late) = nodes.iter().find(|node| !node.session.is_some_and(|session| session.alive)) else { return Ok(()) };
+        let Some(late) = nodes
+            .iter()
+            .find(|node| !node.session.is_some_and(|session| session.alive))
+        else {
+            return Ok(());
+        };
         if Instant::now() > deadline {
-            return Err(CliError::internal(format!("{} has not opened a session", late.name)));
+            return Err(CliError::internal(format!(
+                "{} has not opened a session",
+                late.name
+            )));
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Applies DIR/site.toml unless the site already has a configuration. A configuration that the user applied in an earlier run is kept.
-/// Returns the client if it applied the file.
+/// Applies DIR/site.toml unless the site already has a configuration. A configuration that the user
+/// applied in an earlier run is kept. Returns the client if it applied the file.
 async fn apply_if_none(lab: &Lab, planned: &[NodePlan]) -> Result<Option<Client>, CliError> {
-    let client = Client::with_endpoints(planned.iter().map(|node| node.grpc.clone()).collect(), STEP_TIMEOUT)?;
+    let client = Client::with_endpoints(
+        planned.iter().map(|node| node.grpc.clone()).collect(),
+        STEP_TIMEOUT,
+    )?;
     if status::fetch(&client).await?.site_version > 0 {
         return Ok(None);
     }
     wait_for_sessions(&client).await?;
     let file = SiteFile::load(&lab.dir.file("site.toml"))?;
-    log_progress(&format!("applying the site: {}", crate::commands::site::describe_size(&file.site)));
+    log_progress(&format!(
+        "applying the site: {}",
+        crate::commands::site::describe_size(&file.site)
+    ));
     let request = v1::ApplySiteRequest {
         site: Some((&file.site).into()),
         expected_version: Some(0),
@@ -136,7 +175,10 @@ async fn apply_if_none(lab: &Lab, planned: &[NodePlan]) -> Result<Option<Client>
     };
     let response = client
         .call(Retry::AtMostOnce, async |channel, _| {
-            SiteServiceClient::new(channel).apply_site(request.clone()).await.map(Response::into_inner)
+            SiteServiceClient::new(channel)
+                .apply_site(request.clone())
+                .await
+                .map(Response::into_inner)
         })
         .await?;
     match response.error {

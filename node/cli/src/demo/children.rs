@@ -6,8 +6,9 @@
 //!    +--thaw--- frozen: its connections stay open, but it does not respond
 //! ```
 //!
-//! Three mechanisms stop a child, from the most graceful to the most reliable: a graceful stop (SIGTERM, then SIGKILL); a kill on drop; and
-//! a kill by the kernel when this process exits for any reason (see [`crate::demo::parent`]).
+//! Three mechanisms stop a child, from the most graceful to the most reliable: a graceful stop
+//! (SIGTERM, then SIGKILL); a kill on drop; and a kill by the kernel when this process exits for
+//! any reason (see [`crate::demo::parent`]).
 
 use super::dir::DemoDir;
 use crate::demo::parent::child_arguments;
@@ -18,7 +19,8 @@ use std::time::Duration;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout_at};
 
-/// The timeout of a graceful stop. It is a node's own shutdown limit of 8 s, plus one second for a busy host.
+/// The timeout of a graceful stop. It is a node's own shutdown limit of 8 s, plus one second for a
+/// busy host.
 const STOP_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// A child process, with its start command and its state.
@@ -38,11 +40,24 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// Prepares a process that runs this binary with other arguments and logs to `NAME.log`. Does not start it.
+    /// Prepares a process that runs this binary with other arguments and logs to `NAME.log`. Does
+    /// not start it.
     #[must_use]
     pub(super) fn new(dir: &DemoDir, name: &str, arguments: &[&str]) -> Self {
-        let arguments = arguments.iter().map(|argument| (*argument).to_owned()).chain(child_arguments()).collect();
-        Self { name: name.to_owned(), arguments, variables: vec![], dir: dir.clone(), child: None, is_frozen: false, last_exit: None }
+        let arguments = arguments
+            .iter()
+            .map(|argument| (*argument).to_owned())
+            .chain(child_arguments())
+            .collect();
+        Self {
+            name: name.to_owned(),
+            arguments,
+            variables: vec![],
+            dir: dir.clone(),
+            child: None,
+            is_frozen: false,
+            last_exit: None,
+        }
     }
 
     /// Adds an environment variable.
@@ -52,7 +67,8 @@ impl Process {
         self
     }
 
-    /// Starts the process if it is not running, or thaws it if it is frozen. Must be called on a thread that lives as long as the program.
+    /// Starts the process if it is not running, or thaws it if it is frozen. Must be called on a
+    /// thread that lives as long as the program.
     ///
     /// # Errors
     /// Fails if the log file cannot be opened or the binary cannot be executed.
@@ -61,9 +77,15 @@ impl Process {
             self.thaw();
             return Ok(());
         }
-        let start_error = |error: std::io::Error| CliError::internal(format!("cannot start {}: {error}", self.name));
+        let start_error = |error: std::io::Error| {
+            CliError::internal(format!("cannot start {}: {error}", self.name))
+        };
         let log_path = self.dir.file(&format!("{}.log", self.name));
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(log_path).map_err(start_error)?;
+        let log = std::fs::OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(log_path)
+            .map_err(start_error)?;
         let mut command = Command::new(std::env::current_exe().map_err(start_error)?);
         command
             .args(&self.arguments)
@@ -71,14 +93,17 @@ impl Process {
             .stdin(Stdio::null())
             .stdout(log.try_clone().map_err(start_error)?)
             .stderr(log);
-        // Use a separate process group. Ctrl-C then reaches only the demo, which stops its children in order.
+        // Use a separate process group. Ctrl-C then reaches only the demo, which stops its children
+        // in order.
         command.process_group(0).kill_on_drop(true);
         (self.child, self.is_frozen) = (Some(command.spawn().map_err(start_error)?), false);
         Ok(())
     }
 
     pub(super) fn is_running(&mut self) -> bool {
-        let Some(child) = &mut self.child else { return false };
+        let Some(child) = &mut self.child else {
+            return false;
+        };
         match child.try_wait() {
             Ok(Some(status)) => {
                 (self.child, self.last_exit) = (None, Some(status));
@@ -101,14 +126,22 @@ impl Process {
             let frozen = if self.is_frozen { ", frozen" } else { "" };
             return pid.map_or_else(|| "running".to_owned(), |pid| format!("pid {pid}{frozen}"));
         }
-        self.last_exit.map_or_else(|| "not started".to_owned(), |status| format!("down: {status}"))
+        self.last_exit.map_or_else(
+            || "not started".to_owned(),
+            |status| format!("down: {status}"),
+        )
     }
 
     /// Returns the last non-empty line of its log.
     #[must_use]
     pub(super) fn last_log_line(&self) -> String {
-        let log = std::fs::read_to_string(self.dir.file(&format!("{}.log", self.name))).unwrap_or_default();
-        log.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default().to_owned()
+        let log = std::fs::read_to_string(self.dir.file(&format!("{}.log", self.name)))
+            .unwrap_or_default();
+        log.lines()
+            .rev()
+            .find(|line| !line.trim().is_empty())
+            .unwrap_or_default()
+            .to_owned()
     }
 
     /// Kills the process immediately, like a power failure, and waits until it has exited.
@@ -139,9 +172,15 @@ impl Process {
     }
 
     fn signal(&self, signal: Signal) {
-        let pid = self.child.as_ref().and_then(Child::id).and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
+        let pid = self
+            .child
+            .as_ref()
+            .and_then(Child::id)
+            .and_then(|pid| i32::try_from(pid).ok())
+            .and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // Ignore the error: the process may have just exited, which the next status check detects.
+            // Ignore the error: the process may have just exited, which the next status check
+            // detects.
             let _ = kill_process(pid, signal);
         }
     }

@@ -42,7 +42,9 @@ impl DemoDir {
     /// Wraps a path, which need not exist.
     #[must_use]
     pub(super) fn new(path: &Path) -> Self {
-        Self { path: path.to_owned() }
+        Self {
+            path: path.to_owned(),
+        }
     }
 
     /// Returns the path of a file in the directory.
@@ -57,15 +59,19 @@ impl DemoDir {
     /// Fails if the directory contains something other than a demo, or cannot be read.
     pub(super) fn contents(&self) -> Result<DirContents, CliError> {
         match std::fs::read_to_string(self.file(MARKER)) {
-            Ok(text) => {
-                serde_json::from_str(&text).map(DirContents::Demo).map_err(|error| self.not_a_demo_error(&format!("{MARKER}: {error}")))
+            Ok(text) => serde_json::from_str(&text)
+                .map(DirContents::Demo)
+                .map_err(|error| self.not_a_demo_error(&format!("{MARKER}: {error}"))),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                match std::fs::read_dir(&self.path).map(|mut entries| entries.next()) {
+                    Ok(Some(_)) => {
+                        Err(self.not_a_demo_error("it contains other files and no demo marker"))
+                    }
+                    Ok(None) => Ok(DirContents::Empty),
+                    Err(error) if error.kind() == ErrorKind::NotFound => Ok(DirContents::Empty),
+                    Err(error) => Err(self.io_error(&error)),
+                }
             }
-            Err(error) if error.kind() == ErrorKind::NotFound => match std::fs::read_dir(&self.path).map(|mut entries| entries.next()) {
-                Ok(Some(_)) => Err(self.not_a_demo_error("it contains other files and no demo marker")),
-                Ok(None) => Ok(DirContents::Empty),
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(DirContents::Empty),
-                Err(error) => Err(self.io_error(&error)),
-            },
             Err(error) => Err(self.io_error(&error)),
         }
     }
@@ -75,12 +81,20 @@ impl DemoDir {
     /// # Errors
     /// Fails if a file cannot be written.
     pub(super) fn create(&self, plan: Plan) -> Result<(), CliError> {
-        let write = |name: &str, text: &str| std::fs::write(self.file(name), text).map_err(|error| self.io_error(&error));
+        let write = |name: &str, text: &str| {
+            std::fs::write(self.file(name), text).map_err(|error| self.io_error(&error))
+        };
         std::fs::create_dir_all(&self.path).map_err(|error| self.io_error(&error))?;
-        // Write the marker first, so that the directory can be wiped and recreated after any later failure.
-        write(MARKER, &serde_json::to_string(&plan).map_err(|error| CliError::internal(error.to_string()))?)?;
+        // Write the marker first, so that the directory can be wiped and recreated after any later
+        // failure.
+        write(
+            MARKER,
+            &serde_json::to_string(&plan).map_err(|error| CliError::internal(error.to_string()))?,
+        )?;
         write("site.toml", &plan.site_toml()?)?;
-        plan.nodes().iter().try_for_each(|node| write(&format!("{}.toml", node.name), &plan.node_toml(node)))
+        plan.nodes()
+            .iter()
+            .try_for_each(|node| write(&format!("{}.toml", node.name), &plan.node_toml(node)))
     }
 
     /// Deletes the files that a demo writes, and nothing else.
@@ -88,16 +102,27 @@ impl DemoDir {
     /// # Errors
     /// Fails if this is not a demo directory, or if a file cannot be deleted.
     pub(super) fn wipe(&self) -> Result<(), CliError> {
-        let DirContents::Demo(plan) = self.contents()? else { return Ok(()) };
+        let DirContents::Demo(plan) = self.contents()? else {
+            return Ok(());
+        };
         let ignore_missing = |result: std::io::Result<()>| match result {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(self.io_error(&error)),
             _ => Ok(()),
         };
         // Cover every possible node name, because a larger demo may have been only partly wiped.
-        for node in (Plan { nodes: NODES_MAX, ..plan }).nodes() {
+        for node in (Plan {
+            nodes: NODES_MAX,
+            ..plan
+        })
+        .nodes()
+        {
             ignore_missing(std::fs::remove_dir_all(self.file(&node.name)))?;
-            ignore_missing(std::fs::remove_file(self.file(&format!("{}.toml", node.name))))?;
-            ignore_missing(std::fs::remove_file(self.file(&format!("{}.log", node.name))))?;
+            ignore_missing(std::fs::remove_file(
+                self.file(&format!("{}.toml", node.name)),
+            ))?;
+            ignore_missing(std::fs::remove_file(
+                self.file(&format!("{}.log", node.name)),
+            ))?;
         }
         for folder in [PROCEDURE_DIR, DRIVERS_DIR] {
             ignore_missing(std::fs::remove_dir_all(self.file(folder)))?;
@@ -110,11 +135,18 @@ impl DemoDir {
 
     fn not_a_demo_error(&self, reason: &str) -> CliError {
         let message = format!("{} is not a demo directory: {reason}", self.path.display());
-        CliError::usage(ErrorCode::DataDirUnusable, message, "specify an empty directory with --dir")
+        CliError::usage(
+            ErrorCode::DataDirUnusable,
+            message,
+            "specify an empty directory with --dir",
+        )
     }
 
     fn io_error(&self, error: &std::io::Error) -> CliError {
-        CliError::failed(ErrorCode::DataDirUnusable, format!("{}: {error}", self.path.display()))
+        CliError::failed(
+            ErrorCode::DataDirUnusable,
+            format!("{}: {error}", self.path.display()),
+        )
     }
 }
 
@@ -144,7 +176,10 @@ mod tests {
         std::fs::write(dir.file("lab-a").join("log"), "x").expect("data");
         std::fs::write(dir.file("notes.txt"), "mine").expect("an unrelated file");
         dir.wipe().expect("the demo is wiped");
-        let left: Vec<_> = std::fs::read_dir(temp.path()).expect("the directory").map(|e| e.expect("an entry").file_name()).collect();
+        let left: Vec<_> = std::fs::read_dir(temp.path())
+            .expect("the directory")
+            .map(|e| e.expect("an entry").file_name())
+            .collect();
         assert_eq!(left, ["notes.txt"]);
     }
 
@@ -153,7 +188,12 @@ mod tests {
         let temp = tempfile::tempdir().expect("a directory");
         let dir = DemoDir::new(temp.path());
         std::fs::create_dir(dir.file("lab-a")).expect("an unrelated directory named lab-a");
-        assert!(dir.contents().expect_err("an error").to_string().contains("is not a demo directory"));
+        assert!(
+            dir.contents()
+                .expect_err("an error")
+                .to_string()
+                .contains("is not a demo directory")
+        );
         assert!(dir.wipe().is_err());
         assert!(dir.file("lab-a").exists());
         std::fs::write(dir.file(MARKER), "not JSON").expect("an invalid marker");

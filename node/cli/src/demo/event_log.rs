@@ -13,8 +13,8 @@ const LINES_MAX: usize = 6;
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
     lines: VecDeque<String>,
-    /// The takeovers that were already reported, by log index and segment. It is `None` before the first poll. The takeovers in the first
-    /// poll predate this run and are not reported.
+    /// The takeovers that were already reported, by log index and segment. It is `None` before the
+    /// first poll. The takeovers in the first poll predate this run and are not reported.
     reported: Option<BTreeSet<(u64, String)>>,
 }
 
@@ -29,14 +29,32 @@ impl EventLog {
         line
     }
 
-    /// Adds the takeovers that have completed since the last poll. Returns a line for each, oldest first.
-    pub(super) fn add_takeovers(&mut self, now: Timestamp, takeovers: &[v1::TakeoverStatus]) -> Vec<String> {
-        let completed: Vec<_> = takeovers.iter().rev().filter(|takeover| takeover.enabled_ms.is_some()).collect();
-        let keys = completed.iter().map(|takeover| (takeover.log_index, takeover.segment.clone())).collect();
-        let Some(reported) = self.reported.replace(keys) else { return vec![] };
-        let new: Vec<_> =
-            completed.into_iter().filter(|takeover| !reported.contains(&(takeover.log_index, takeover.segment.clone()))).collect();
-        new.into_iter().map(|takeover| self.add(now, &status::describe_takeover(takeover))).collect()
+    /// Adds the takeovers that have completed since the last poll. Returns a line for each, oldest
+    /// first.
+    pub(super) fn add_takeovers(
+        &mut self,
+        now: Timestamp,
+        takeovers: &[v1::TakeoverStatus],
+    ) -> Vec<String> {
+        let completed: Vec<_> = takeovers
+            .iter()
+            .rev()
+            .filter(|takeover| takeover.enabled_ms.is_some())
+            .collect();
+        let keys = completed
+            .iter()
+            .map(|takeover| (takeover.log_index, takeover.segment.clone()))
+            .collect();
+        let Some(reported) = self.reported.replace(keys) else {
+            return vec![];
+        };
+        let new: Vec<_> = completed
+            .into_iter()
+            .filter(|takeover| !reported.contains(&(takeover.log_index, takeover.segment.clone())))
+            .collect();
+        new.into_iter()
+            .map(|takeover| self.add(now, &status::describe_takeover(takeover)))
+            .collect()
     }
 
     /// Returns the most recent events, oldest first.
@@ -55,13 +73,34 @@ mod tests {
     #[test]
     fn each_takeover_is_reported_once_when_it_completes() {
         let mut events = EventLog::default();
-        assert!(events.add_takeovers(NOON, &[takeover()]).is_empty(), "takeovers from before the first poll are not reported");
-        let in_progress = v1::TakeoverStatus { log_index: 50, enabled_ms: None, ..takeover() };
-        assert!(events.add_takeovers(NOON, &[in_progress.clone(), takeover()]).is_empty());
-        let completed = v1::TakeoverStatus { enabled_ms: Some(2_000), ..in_progress };
+        assert!(
+            events.add_takeovers(NOON, &[takeover()]).is_empty(),
+            "takeovers from before the first poll are not reported"
+        );
+        let in_progress = v1::TakeoverStatus {
+            log_index: 50,
+            enabled_ms: None,
+            ..takeover()
+        };
+        assert!(
+            events
+                .add_takeovers(NOON, &[in_progress.clone(), takeover()])
+                .is_empty()
+        );
+        let completed = v1::TakeoverStatus {
+            enabled_ms: Some(2_000),
+            ..in_progress
+        };
         let lines = events.add_takeovers(NOON, &[completed.clone(), takeover()]);
-        assert_eq!(lines, ["12:00:00 cryo: lab-b -> lab-a, uncontrolled for 2000 ms"]);
-        assert!(events.add_takeovers(NOON, &[completed, takeover()]).is_empty());
+        assert_eq!(
+            lines,
+            ["12:00:00 cryo: lab-b -> lab-a, uncontrolled for 2000 ms"]
+        );
+        assert!(
+            events
+                .add_takeovers(NOON, &[completed, takeover()])
+                .is_empty()
+        );
     }
 
     #[test]
@@ -70,7 +109,10 @@ mod tests {
         for i in 0..=LINES_MAX {
             events.add(NOON, &i.to_string());
         }
-        assert_eq!(events.lines().next().map(String::as_str), Some("12:00:00 1"));
+        assert_eq!(
+            events.lines().next().map(String::as_str),
+            Some("12:00:00 1")
+        );
         assert_eq!(events.lines().count(), LINES_MAX);
     }
 }

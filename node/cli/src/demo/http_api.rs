@@ -1,10 +1,10 @@
 //! The demo's HTTP API, which the web UI of its nodes calls. It listens on loopback only.
 //!
-//! `POST /kill-leader` responds once commands work again, with the duration of the outage. If the leader is not killed, it responds with
-//! 409 and the reason.
+//! `POST /kill-leader` responds once commands work again, with the duration of the outage. If the
+//! leader is not killed, it responds with 409 and the reason.
 //!
-//! Any web page can make the browser send a request to loopback, so only the origins of the demo's own nodes are accepted. A request
-//! without an `Origin` comes from a program and is accepted too.
+//! Any web page can make the browser send a request to loopback, so only the origins of the demo's
+//! own nodes are accepted. A request without an `Origin` comes from a program and is accepted too.
 
 use super::outage::Outage;
 use crate::error::CliError;
@@ -18,8 +18,8 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 
-/// The length of the request queue. It is short because the web UI has only one kill button, and further requests are rejected while a node
-/// is down.
+/// The length of the request queue. It is short because the web UI has only one kill button, and
+/// further requests are rejected while a node is down.
 const QUEUE_MAX: usize = 4;
 
 /// A request to kill the leader. It consists only of the channel that receives the result.
@@ -36,9 +36,14 @@ struct ApiState {
 ///
 /// # Errors
 /// Fails if the port is in use.
-pub(super) async fn listen(address: &str, origins: Vec<String>) -> Result<mpsc::Receiver<KillRequest>, CliError> {
+pub(super) async fn listen(
+    address: &str,
+    origins: Vec<String>,
+) -> Result<mpsc::Receiver<KillRequest>, CliError> {
     let listener = TcpListener::bind(address).await;
-    let listener = listener.map_err(|error| CliError::failed(ErrorCode::PortUnavailable, format!("{address}: {error}")))?;
+    let listener = listener.map_err(|error| {
+        CliError::failed(ErrorCode::PortUnavailable, format!("{address}: {error}"))
+    })?;
     let (requests, received) = mpsc::channel(QUEUE_MAX);
     // The task ends with the program. axum retries a failed accept.
     tokio::spawn(async move { axum::serve(listener, router(requests, origins)).await });
@@ -46,17 +51,33 @@ pub(super) async fn listen(address: &str, origins: Vec<String>) -> Result<mpsc::
 }
 
 fn router(requests: mpsc::Sender<KillRequest>, origins: Vec<String>) -> Router {
-    Router::new().route("/kill-leader", post(kill_leader)).with_state(ApiState { requests, origins: origins.into() })
+    Router::new()
+        .route("/kill-leader", post(kill_leader))
+        .with_state(ApiState {
+            requests,
+            origins: origins.into(),
+        })
 }
 
 async fn kill_leader(State(state): State<ApiState>, headers: HeaderMap) -> Response {
     let origin = headers.get(header::ORIGIN);
-    if origin.is_some_and(|origin| state.origins.iter().all(|allowed| origin != allowed.as_str())) {
-        return (StatusCode::FORBIDDEN, "only the web UI of the demo's own nodes may do this\n").into_response();
+    if origin.is_some_and(|origin| {
+        state
+            .origins
+            .iter()
+            .all(|allowed| origin != allowed.as_str())
+    }) {
+        return (
+            StatusCode::FORBIDDEN,
+            "only the web UI of the demo's own nodes may do this\n",
+        )
+            .into_response();
     }
     let mut response = submit(&state.requests).await;
     if let Some(origin) = origin {
-        response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+        response
+            .headers_mut()
+            .insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
     }
     response
 }
@@ -81,9 +102,12 @@ mod tests {
 
     const ORIGIN: &str = "http://127.0.0.1:7680";
 
-    /// Sends a request from `origin` to a demo that returns `outcome`. Returns the status, the allowed origin, the body, and the number of
-    /// requests that reached the demo.
-    async fn post_kill_leader(origin: Option<&str>, outcome: Result<Outage, String>) -> (u16, Option<String>, String, usize) {
+    /// Sends a request from `origin` to a demo that returns `outcome`. Returns the status, the
+    /// allowed origin, the body, and the number of requests that reached the demo.
+    async fn post_kill_leader(
+        origin: Option<&str>,
+        outcome: Result<Outage, String>,
+    ) -> (u16, Option<String>, String, usize) {
         let (sender, mut requests) = mpsc::channel::<KillRequest>(QUEUE_MAX);
         let demo = tokio::spawn(async move {
             let mut count = 0;
@@ -98,21 +122,44 @@ mod tests {
             request = request.header(header::ORIGIN, origin);
         }
         let request = request.body(Body::empty()).expect("a request");
-        let response = router(sender, vec![ORIGIN.to_owned()]).oneshot(request).await.expect("a response");
-        let allowed = response.headers().get(header::ACCESS_CONTROL_ALLOW_ORIGIN).and_then(|value| value.to_str().ok()).map(str::to_owned);
+        let response = router(sender, vec![ORIGIN.to_owned()])
+            .oneshot(request)
+            .await
+            .expect("a response");
+        let allowed = response
+            .headers()
+            .get(header::ACCESS_CONTROL_ALLOW_ORIGIN)
+            .and_then(|value| value.to_str().ok())
+            .map(str::to_owned);
         let status = response.status().as_u16();
-        let body = to_bytes(response.into_body(), 1 << 10).await.expect("a body");
-        (status, allowed, String::from_utf8_lossy(&body).into_owned(), demo.await.expect("a count"))
+        let body = to_bytes(response.into_body(), 1 << 10)
+            .await
+            .expect("a body");
+        (
+            status,
+            allowed,
+            String::from_utf8_lossy(&body).into_owned(),
+            demo.await.expect("a count"),
+        )
     }
 
     #[tokio::test]
     async fn accepts_only_demo_origins_and_requests_without_origin() {
-        let outage = Outage { node: "lab-b".into(), tag: "a/b/c".into(), committed_ms: 812, written_ms: 2_400 };
+        let outage = Outage {
+            node: "lab-b".into(),
+            tag: "a/b/c".into(),
+            committed_ms: 812,
+            written_ms: 2_400,
+        };
         let text = r#"{"node":"lab-b","tag":"a/b/c","committedMs":812,"writtenMs":2400}"#;
-        assert_eq!(post_kill_leader(Some(ORIGIN), Ok(outage.clone())).await, (200, Some(ORIGIN.into()), text.into(), 1));
+        assert_eq!(
+            post_kill_leader(Some(ORIGIN), Ok(outage.clone())).await,
+            (200, Some(ORIGIN.into()), text.into(), 1)
+        );
         assert_eq!(post_kill_leader(None, Ok(outage.clone())).await.0, 200);
         for foreign in ["http://example.org", "null", "http://127.0.0.1:76801"] {
-            let (status, allowed, _, count) = post_kill_leader(Some(foreign), Ok(outage.clone())).await;
+            let (status, allowed, _, count) =
+                post_kill_leader(Some(foreign), Ok(outage.clone())).await;
             assert_eq!((status, allowed, count), (403, None, 0), "{foreign}");
         }
         assert_eq!(

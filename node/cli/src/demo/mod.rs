@@ -1,12 +1,14 @@
-//! `labkeeper demo`: runs a simulated lab and a cluster of real nodes on this host, with one command.
+//! `labkeeper demo`: runs a simulated lab and a cluster of real nodes on this host, with one
+//! command.
 //!
 //! ```text
 //! inspect DIR ──► ports free? ──► write files ──► start sim, nodes ──► init, join, apply ──► show status ──► Ctrl-C: stop all
 //!     └─ a demo exists: resume it, or start fresh
 //! ```
 //!
-//! Each step checks the current state and is skipped if it is already done, so a resumed demo follows the same path as a new one. The demo
-//! runs the same processes as a real lab, by starting this binary as `sim` and as `node`.
+//! Each step checks the current state and is skipped if it is already done, so a resumed demo
+//! follows the same path as a new one. The demo runs the same processes as a real lab, by starting
+//! this binary as `sim` and as `node`.
 
 mod bootstrap;
 mod children;
@@ -49,7 +51,8 @@ pub(super) struct DemoArgs {
     /// Directory for the demo's files and node data
     #[arg(long, value_name = "DIR", default_value = ".demo")]
     dir: PathBuf,
-    /// First port to use; the demo uses up to 1,100 ports above it [default: 7600, or that of the demo in DIR]
+    /// First port to use; the demo uses up to 1,100 ports above it [default: 7600, or that of the
+    /// demo in DIR]
     #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
     /// Delete an earlier demo in DIR and start a new one
@@ -73,8 +76,13 @@ pub(super) struct DemoArgs {
 pub(super) async fn run(args: DemoArgs, missing_ui_warning: Option<&str>) -> Result<(), CliError> {
     let dir = DemoDir::new(&args.dir);
     let (plan, is_new) = choose_plan(&args, dir.contents()?)?;
-    let devices = if is_new { device_addresses(&plan.site_toml()?)? } else { device_addresses_in(&dir)? };
-    // Check the ports before deleting anything. If a demo is still running in this directory, its ports are in use.
+    let devices = if is_new {
+        device_addresses(&plan.site_toml()?)?
+    } else {
+        device_addresses_in(&dir)?
+    };
+    // Check the ports before deleting anything. If a demo is still running in this directory, its
+    // ports are in use.
     check_ports(&plan.addresses(&devices))?;
     if is_new {
         dir.wipe()?;
@@ -99,25 +107,51 @@ pub(super) async fn run(args: DemoArgs, missing_ui_warning: Option<&str>) -> Res
 /// Decides which demo to run. Also returns whether it is a new one.
 fn choose_plan(args: &DemoArgs, content: DirContents) -> Result<(Plan, bool), CliError> {
     let new = || {
-        Plan::new(args.nodes.unwrap_or(NODES_DEFAULT), args.base_port.unwrap_or(BASE_PORT_DEFAULT))
-            .map(|plan| Plan { epics: args.epics, ..plan })
+        Plan::new(
+            args.nodes.unwrap_or(NODES_DEFAULT),
+            args.base_port.unwrap_or(BASE_PORT_DEFAULT),
+        )
+        .map(|plan| Plan {
+            epics: args.epics,
+            ..plan
+        })
     };
     let DirContents::Demo(existing) = content else {
-        return if args.resume { Err(nothing_to_resume(args)) } else { Ok((new()?, true)) };
+        return if args.resume {
+            Err(nothing_to_resume(args))
+        } else {
+            Ok((new()?, true))
+        };
     };
-    let wants_fresh = args.fresh || (!args.resume && std::io::stdin().is_terminal() && prompt_for_fresh(args, existing)?);
+    let wants_fresh = args.fresh
+        || (!args.resume && std::io::stdin().is_terminal() && prompt_for_fresh(args, existing)?);
     if wants_fresh {
         return Ok((new()?, true));
     }
-    let options_conflict =
-        args.nodes.is_some_and(|nodes| nodes != existing.nodes) || args.base_port.is_some_and(|port| port != existing.base_port);
+    let options_conflict = args.nodes.is_some_and(|nodes| nodes != existing.nodes)
+        || args
+            .base_port
+            .is_some_and(|port| port != existing.base_port);
     if options_conflict {
-        let message = format!("{} contains a demo with --nodes {} --base-port {}", args.dir.display(), existing.nodes, existing.base_port);
-        return Err(CliError::usage(ErrorCode::BadRequest, message, "omit these options, or pass --fresh to start a new demo"));
+        let message = format!(
+            "{} contains a demo with --nodes {} --base-port {}",
+            args.dir.display(),
+            existing.nodes,
+            existing.base_port
+        );
+        return Err(CliError::usage(
+            ErrorCode::BadRequest,
+            message,
+            "omit these options, or pass --fresh to start a new demo",
+        ));
     }
     if args.epics && !existing.epics {
         let message = format!("{} contains a demo without --epics", args.dir.display());
-        return Err(CliError::usage(ErrorCode::BadRequest, message, "pass --fresh to start a new demo"));
+        return Err(CliError::usage(
+            ErrorCode::BadRequest,
+            message,
+            "pass --fresh to start a new demo",
+        ));
     }
     Ok((existing, false))
 }
@@ -129,31 +163,54 @@ fn nothing_to_resume(args: &DemoArgs) -> CliError {
 
 /// Prompts whether to resume an earlier demo or replace it. Returns `true` to replace it.
 fn prompt_for_fresh(args: &DemoArgs, existing: Plan) -> Result<bool, CliError> {
-    let question = format!("{} contains a demo with {} nodes. [R]esume it or start [f]resh?", args.dir.display(), existing.nodes);
-    Ok(crate::output::prompt::ask_line(&question)?.to_lowercase().starts_with('f'))
+    let question = format!(
+        "{} contains a demo with {} nodes. [R]esume it or start [f]resh?",
+        args.dir.display(),
+        existing.nodes
+    );
+    Ok(crate::output::prompt::ask_line(&question)?
+        .to_lowercase()
+        .starts_with('f'))
 }
 
 /// Returns the device addresses in the text of a site file.
 fn device_addresses(site: &str) -> Result<Vec<String>, CliError> {
     let file = SiteFile::parse(site, "site.toml")?;
-    Ok(file.site.devices.into_values().filter(|device| !device.is_computed()).map(|device| device.address).collect())
+    Ok(file
+        .site
+        .devices
+        .into_values()
+        .filter(|device| !device.is_computed())
+        .map(|device| device.address)
+        .collect())
 }
 
 fn device_addresses_in(dir: &DemoDir) -> Result<Vec<String>, CliError> {
     let file = SiteFile::load(&dir.file("site.toml"))?;
-    let simulated = file.site.devices.into_values().filter(|device| !device.is_computed() && device.python.is_none());
+    let simulated = file
+        .site
+        .devices
+        .into_values()
+        .filter(|device| !device.is_computed() && device.python.is_none());
     Ok(simulated.map(|device| device.address).collect())
 }
 
 /// Checks that all ports are free, before any process is started.
 fn check_ports(addresses: &[String]) -> Result<(), CliError> {
-    addresses.iter().try_for_each(|address| match TcpListener::bind(address) {
-        Ok(_) => Ok(()),
-        Err(error) => {
-            let remedy = "stop the program that listens there, or choose other ports with --base-port";
-            Err(CliError::failed_with(ErrorCode::PortUnavailable, format!("{address}: {error}"), remedy))
-        }
-    })
+    addresses
+        .iter()
+        .try_for_each(|address| match TcpListener::bind(address) {
+            Ok(_) => Ok(()),
+            Err(error) => {
+                let remedy =
+                    "stop the program that listens there, or choose other ports with --base-port";
+                Err(CliError::failed_with(
+                    ErrorCode::PortUnavailable,
+                    format!("{address}: {error}"),
+                    remedy,
+                ))
+            }
+        })
 }
 
 /// The processes of a running demo.
@@ -171,19 +228,44 @@ impl Lab {
         let control = plan.control();
         let writes = file("writes.jsonl");
         let history = file(HISTORY_FILE);
-        let sim =
-            Process::new(dir, "sim", &["sim", "--site", &site, "--control", &control, "--write-log", &writes, "--demo-history", &history]);
+        let sim = Process::new(
+            dir,
+            "sim",
+            &[
+                "sim",
+                "--site",
+                &site,
+                "--control",
+                &control,
+                "--write-log",
+                &writes,
+                "--demo-history",
+                &history,
+            ],
+        );
         let api_url = format!("http://{}", plan.api_address());
         let node = |name: &str| {
             let arguments = ["node", "--config", &file(&format!("{name}.toml"))];
-            let process = Process::new(dir, name, &arguments).with_env(labkeeper_host::DEMO_URL_ENV, api_url.clone());
+            let process = Process::new(dir, name, &arguments)
+                .with_env(labkeeper_host::DEMO_URL_ENV, api_url.clone());
             match procedure::own_drivers_dir(dir) {
-                Some(drivers) => process.with_env(procedure::DRIVERS_ENV, drivers.display().to_string()),
+                Some(drivers) => {
+                    process.with_env(procedure::DRIVERS_ENV, drivers.display().to_string())
+                }
                 None => process,
             }
         };
-        let nodes = plan.nodes().iter().map(|planned| node(&planned.name)).collect();
-        Self { dir: dir.clone(), plan, sim, nodes }
+        let nodes = plan
+            .nodes()
+            .iter()
+            .map(|planned| node(&planned.name))
+            .collect();
+        Self {
+            dir: dir.clone(),
+            plan,
+            sim,
+            nodes,
+        }
     }
 
     /// Starts all processes, forms the cluster, and shows its status until an error occurs.
@@ -202,7 +284,8 @@ impl Lab {
         tokio::try_join!(contents, status::show(self, with_nemesis)).map(drop)
     }
 
-    /// Stops the nodes first, so that they can close their device connections while the simulator still responds.
+    /// Stops the nodes first, so that they can close their device connections while the simulator
+    /// still responds.
     async fn stop(&mut self) {
         children::stop(&mut self.nodes).await;
         children::stop(std::slice::from_mut(&mut self.sim)).await;
@@ -214,22 +297,57 @@ mod tests {
     use super::*;
 
     fn args(nodes: Option<u16>, fresh: bool, resume: bool) -> DemoArgs {
-        DemoArgs { nodes, dir: "d".into(), base_port: None, fresh, resume, nemesis: false, epics: false }
+        DemoArgs {
+            nodes,
+            dir: "d".into(),
+            base_port: None,
+            fresh,
+            resume,
+            nemesis: false,
+            epics: false,
+        }
     }
 
     #[test]
     fn empty_directory_gets_a_new_demo() {
         let chosen = choose_plan(&args(None, false, false), DirContents::Empty).expect("a choice");
-        assert_eq!(chosen, (Plan { nodes: 3, base_port: 7600, epics: false }, true));
-        assert!(choose_plan(&args(None, false, true), DirContents::Empty).is_err(), "there is nothing to resume");
+        assert_eq!(
+            chosen,
+            (
+                Plan {
+                    nodes: 3,
+                    base_port: 7600,
+                    epics: false
+                },
+                true
+            )
+        );
+        assert!(
+            choose_plan(&args(None, false, true), DirContents::Empty).is_err(),
+            "there is nothing to resume"
+        );
     }
 
     #[test]
     fn existing_demo_is_resumed_unchanged_or_replaced() {
-        let existing = Plan { nodes: 5, base_port: 9000, epics: false };
-        assert_eq!(choose_plan(&args(None, false, true), DirContents::Demo(existing)).expect("a choice"), (existing, false));
-        assert!(choose_plan(&args(None, true, false), DirContents::Demo(existing)).expect("a choice").1, "a new one");
-        let error = choose_plan(&args(Some(3), false, true), DirContents::Demo(existing)).expect_err("an error").to_string();
+        let existing = Plan {
+            nodes: 5,
+            base_port: 9000,
+            epics: false,
+        };
+        assert_eq!(
+            choose_plan(&args(None, false, true), DirContents::Demo(existing)).expect("a choice"),
+            (existing, false)
+        );
+        assert!(
+            choose_plan(&args(None, true, false), DirContents::Demo(existing))
+                .expect("a choice")
+                .1,
+            "a new one"
+        );
+        let error = choose_plan(&args(Some(3), false, true), DirContents::Demo(existing))
+            .expect_err("an error")
+            .to_string();
         assert!(error.contains("with --nodes 5 --base-port 9000"), "{error}");
     }
 
@@ -237,8 +355,14 @@ mod tests {
     fn port_in_use_error_names_the_address_and_remedy() {
         let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = taken.local_addr().expect("an address").to_string();
-        let error = check_ports(std::slice::from_ref(&address)).expect_err("an error").to_string();
-        assert!(error.starts_with(&format!("LAB1003 port_unavailable: {address}: ")) && error.contains("--base-port"), "{error}");
+        let error = check_ports(std::slice::from_ref(&address))
+            .expect_err("an error")
+            .to_string();
+        assert!(
+            error.starts_with(&format!("LAB1003 port_unavailable: {address}: "))
+                && error.contains("--base-port"),
+            "{error}"
+        );
         drop(taken);
         assert!(check_ports(&[address]).is_ok());
     }

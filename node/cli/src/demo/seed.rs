@@ -1,4 +1,5 @@
-//! Stores the contents of a new demo: its screens, a preset, notes, and the simulated history. A resumed demo keeps the user's changes.
+//! Stores the contents of a new demo: its screens, a preset, notes, and the simulated history. A
+//! resumed demo keeps the user's changes.
 
 use super::history;
 use crate::client::identity::new_id;
@@ -17,25 +18,53 @@ use tonic::Status;
 
 /// The kind, name and text of each document.
 const DOCUMENTS: &[(&str, &str, &str)] = &[
-    ("screen", "lab", include_str!("../../../../deploy/demo/screens/lab.toml")),
-    ("screen", "pumpdown", include_str!("../../../../deploy/demo/screens/pumpdown.toml")),
-    ("screen", "furnace", include_str!("../../../../deploy/demo/screens/furnace.toml")),
-    ("preset", "standby", include_str!("../../../../deploy/demo/presets/standby.toml")),
+    (
+        "screen",
+        "lab",
+        include_str!("../../../../deploy/demo/screens/lab.toml"),
+    ),
+    (
+        "screen",
+        "pumpdown",
+        include_str!("../../../../deploy/demo/screens/pumpdown.toml"),
+    ),
+    (
+        "screen",
+        "furnace",
+        include_str!("../../../../deploy/demo/screens/furnace.toml"),
+    ),
+    (
+        "preset",
+        "standby",
+        include_str!("../../../../deploy/demo/presets/standby.toml"),
+    ),
 ];
 
-/// The age in minutes, the devices and the text of each note. The ages match the script of the simulated history.
+/// The age in minutes, the devices and the text of each note. The ages match the script of the
+/// simulated history.
 const NOTES: &[(i64, &[&str], &str)] = &[
-    (47, &["stand-1"], "Turbo pump at speed, gate valve opened (simulated)."),
-    (0, &[], "The demo starts here. The hour before is simulated history."),
+    (
+        47,
+        &["stand-1"],
+        "Turbo pump at speed, gate valve opened (simulated).",
+    ),
+    (
+        0,
+        &[],
+        "The demo starts here. The hour before is simulated history.",
+    ),
 ];
 
-/// The time from applying the site until the owners record their first readings. The history extends that far, so that it leaves no gap.
+/// The time from applying the site until the owners record their first readings. The history
+/// extends that far, so that it leaves no gap.
 const FIRST_READING_MS: i64 = 1_000;
 
 /// Stores everything. The demo also works without these contents, so a failure is only a warning.
 pub(super) async fn store(client: &Client, history_file: &Path) {
     if let Err(error) = import_history(client, history_file).await {
-        note(format!("warning: the simulated history was not imported: {error}"));
+        note(format!(
+            "warning: the simulated history was not imported: {error}"
+        ));
     }
     for &(kind, name, text) in DOCUMENTS {
         if let Err(error) = save_document(client, kind, name, text).await {
@@ -49,19 +78,40 @@ pub(super) async fn store(client: &Client, history_file: &Path) {
     }
 }
 
-async fn add_note(client: &Client, age_minutes: i64, about: &[&str], text: &str) -> Result<(), CliError> {
+async fn add_note(
+    client: &Client,
+    age_minutes: i64,
+    about: &[&str],
+    text: &str,
+) -> Result<(), CliError> {
     let content = v1::NoteContent {
         text: text.to_owned(),
         at_unix_ms: Some(clock::now().as_millis() - age_minutes * 60_000),
         about: about.iter().map(ToString::to_string).collect(),
         ..Default::default()
     };
-    let request = v1::AddNoteRequest { id: new_id(), content: Some(content), actor: "demo".to_owned(), ..Default::default() };
-    client.call(Retry::Idempotent, async |channel, _| LogbookServiceClient::new(channel).add_note(request.clone()).await).await?;
+    let request = v1::AddNoteRequest {
+        id: new_id(),
+        content: Some(content),
+        actor: "demo".to_owned(),
+        ..Default::default()
+    };
+    client
+        .call(Retry::Idempotent, async |channel, _| {
+            LogbookServiceClient::new(channel)
+                .add_note(request.clone())
+                .await
+        })
+        .await?;
     Ok(())
 }
 
-async fn save_document(client: &Client, kind: &str, name: &str, text: &str) -> Result<(), CliError> {
+async fn save_document(
+    client: &Client,
+    kind: &str,
+    name: &str,
+    text: &str,
+) -> Result<(), CliError> {
     let request = v1::SaveDocumentRequest {
         kind: kind.to_owned(),
         name: name.to_owned(),
@@ -71,18 +121,31 @@ async fn save_document(client: &Client, kind: &str, name: &str, text: &str) -> R
         actor: "demo".to_owned(),
         ..Default::default()
     };
-    client.call(Retry::Idempotent, async |channel, _| DocumentServiceClient::new(channel).save_document(request.clone()).await).await?;
+    client
+        .call(Retry::Idempotent, async |channel, _| {
+            DocumentServiceClient::new(channel)
+                .save_document(request.clone())
+                .await
+        })
+        .await?;
     Ok(())
 }
 
 async fn import_history(client: &Client, file: &Path) -> Result<(), CliError> {
     let unreadable = |reason: String| CliError::internal(format!("{}: {reason}", file.display()));
     let bytes = std::fs::read(file).map_err(|error| unreadable(error.to_string()))?;
-    let mut request = v1::IngestHistoryRequest::decode(bytes.as_slice()).map_err(|error| unreadable(error.to_string()))?;
+    let mut request = v1::IngestHistoryRequest::decode(bytes.as_slice())
+        .map_err(|error| unreadable(error.to_string()))?;
     history::set_times(&mut request, clock::now().as_millis() + FIRST_READING_MS);
     let call = async |channel, _| {
-        let responses = HistoryServiceClient::new(channel).ingest_history(stream::iter([request.clone()])).await;
-        responses?.into_inner().message().await?.ok_or_else(|| Status::unavailable("the node did not confirm the import"))
+        let responses = HistoryServiceClient::new(channel)
+            .ingest_history(stream::iter([request.clone()]))
+            .await;
+        responses?
+            .into_inner()
+            .message()
+            .await?
+            .ok_or_else(|| Status::unavailable("the node did not confirm the import"))
     };
     client.call(Retry::Idempotent, call).await?;
     Ok(())

@@ -1,4 +1,5 @@
-//! `labkeeper sim`: simulates the devices of a site file, each at its configured address, until it receives a stop signal.
+//! `labkeeper sim`: simulates the devices of a site file, each at its configured address, until it
+//! receives a stop signal.
 
 use super::history;
 use super::parent::{self, ParentArgs};
@@ -46,16 +47,31 @@ pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
     labkeeper_host::init_logging();
     let file = crate::commands::site::load(&args.site)?;
     let warm_up = args.demo_history.is_some().then_some(history::WARM_UP);
-    let options = PlantOptions { write_log: args.write_log, warm_up, ..PlantOptions::default() };
-    let plant = Plant::start(&file.site.devices, options).await.map_err(|error| plant_error(&error))?;
+    let options = PlantOptions {
+        write_log: args.write_log,
+        warm_up,
+        ..PlantOptions::default()
+    };
+    let plant = Plant::start(&file.site.devices, options)
+        .await
+        .map_err(|error| plant_error(&error))?;
     if let Some(path) = &args.demo_history {
         let request = history::import_request(plant.warm_up_series());
-        std::fs::write(path, request.encode_to_vec())
-            .map_err(|error| CliError::failed(ErrorCode::DataDirUnusable, format!("{}: {error}", path.display())))?;
+        std::fs::write(path, request.encode_to_vec()).map_err(|error| {
+            CliError::failed(
+                ErrorCode::DataDirUnusable,
+                format!("{}: {error}", path.display()),
+            )
+        })?;
     }
-    // Bind the control port last. A client that connects there then knows that the devices have started and the history file exists.
+    // Bind the control port last. A client that connects there then knows that the devices have
+    // started and the history file exists.
     let control = match args.control {
-        Some(address) => Some(TcpListener::bind(address).await.map_err(|error| port_unavailable(&address.to_string(), &error))?),
+        Some(address) => Some(
+            TcpListener::bind(address)
+                .await
+                .map_err(|error| port_unavailable(&address.to_string(), &error))?,
+        ),
         None => None,
     };
     let _twins = crate::commands::site::driver::start_twins(&file.site);
@@ -84,15 +100,24 @@ fn port_unavailable(address: &str, error: &std::io::Error) -> CliError {
 fn plant_error(error: &PlantError) -> CliError {
     match error {
         PlantError::Listen { address, source } => port_unavailable(address, source),
-        PlantError::UnknownModel { .. } | PlantError::UnknownQuirk { .. } | PlantError::SameUnit { .. } | PlantError::NoModel(_) => {
-            CliError::usage(ErrorCode::SiteInvalid, error.to_string(), "correct the site file")
-        }
+        PlantError::UnknownModel { .. }
+        | PlantError::UnknownQuirk { .. }
+        | PlantError::SameUnit { .. }
+        | PlantError::NoModel(_) => CliError::usage(
+            ErrorCode::SiteInvalid,
+            error.to_string(),
+            "correct the site file",
+        ),
         PlantError::WriteLog(_) => CliError::failed(ErrorCode::DataDirUnusable, error.to_string()),
     }
 }
 
 fn announce(output: Output, file: &SiteFile, plant: &Plant) -> Result<(), CliError> {
-    let devices = file.site.devices.iter().filter_map(|(name, spec)| Some((name, spec, plant.address(name.as_str())?)));
+    let devices = file
+        .site
+        .devices
+        .iter()
+        .filter_map(|(name, spec)| Some((name, spec, plant.address(name.as_str())?)));
     if output.json {
         let list: Vec<_> = devices
             .map(|(name, spec, address)| json!({ "device": name.as_str(), "address": address.to_string(), "unit_id": spec.unit_id }))
@@ -101,8 +126,20 @@ fn announce(output: Output, file: &SiteFile, plant: &Plant) -> Result<(), CliErr
     }
     let rows: Vec<Vec<String>> = devices
         .map(|(name, spec, address)| {
-            let model = spec.simulate.clone().unwrap_or_else(|| if spec.driver.is_modbus() { "bank" } else { "instrument" }.to_owned());
-            vec![name.as_str().to_owned(), model, address.to_string(), format!("unit {}", spec.unit_id)]
+            let model = spec.simulate.clone().unwrap_or_else(|| {
+                if spec.driver.is_modbus() {
+                    "bank"
+                } else {
+                    "instrument"
+                }
+                .to_owned()
+            });
+            vec![
+                name.as_str().to_owned(),
+                model,
+                address.to_string(),
+                format!("unit {}", spec.unit_id),
+            ]
         })
         .collect();
     output.table(&rows)

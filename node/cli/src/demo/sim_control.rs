@@ -1,5 +1,5 @@
-//! The HTTP control API of the simulated plant: injects faults, and exposes registers and the write log. It exists for tests and
-//! experiments only; a real plant has no such API.
+//! The HTTP control API of the simulated plant: injects faults, and exposes registers and the write
+//! log. It exists for tests and experiments only; a real plant has no such API.
 //!
 //! | request | response |
 //! |---|---|
@@ -25,9 +25,15 @@ pub(crate) fn router(plant: Arc<Plant>) -> Router {
     Router::new()
         .route("/devices", get(devices))
         .route("/writes", get(writes))
-        .route("/connections", get(async |State(plant): State<Arc<Plant>>| Json(plant.connections())))
+        .route(
+            "/connections",
+            get(async |State(plant): State<Arc<Plant>>| Json(plant.connections())),
+        )
         .route("/devices/{device}/fault", post(inject).delete(clear))
-        .route("/devices/{device}/registers/{table}/{address}", get(registers))
+        .route(
+            "/devices/{device}/registers/{table}/{address}",
+            get(registers),
+        )
         .with_state(plant)
 }
 
@@ -37,7 +43,13 @@ async fn devices(State(plant): State<Arc<Plant>>) -> Response {
         let fault = plant.fault(name).map(|fault| fault.to_string());
         json!({ "device": name, "address": address, "fault": fault, "reads": plant.reads(name) })
     };
-    Json(plant.devices().map(|name| device(name.as_str())).collect::<Vec<_>>()).into_response()
+    Json(
+        plant
+            .devices()
+            .map(|name| device(name.as_str()))
+            .collect::<Vec<_>>(),
+    )
+    .into_response()
 }
 
 #[derive(Deserialize)]
@@ -46,7 +58,10 @@ struct SinceQuery {
     since: usize,
 }
 
-async fn writes(State(plant): State<Arc<Plant>>, Query(SinceQuery { since }): Query<SinceQuery>) -> Response {
+async fn writes(
+    State(plant): State<Arc<Plant>>,
+    Query(SinceQuery { since }): Query<SinceQuery>,
+) -> Response {
     let writes = plant.writes();
     Json(writes.get(since..).unwrap_or_default()).into_response()
 }
@@ -56,7 +71,11 @@ struct FaultRequest {
     fault: String,
 }
 
-async fn inject(State(plant): State<Arc<Plant>>, Path(device): Path<String>, Json(body): Json<FaultRequest>) -> Response {
+async fn inject(
+    State(plant): State<Arc<Plant>>,
+    Path(device): Path<String>,
+    Json(body): Json<FaultRequest>,
+) -> Response {
     match body.fault.parse::<Fault>() {
         Ok(fault) => no_content_or_not_found(plant.inject(&device, Some(fault)), &device),
         Err(error) => (StatusCode::BAD_REQUEST, error.to_string()).into_response(),
@@ -68,11 +87,19 @@ async fn clear(State(plant): State<Arc<Plant>>, Path(device): Path<String>) -> R
 }
 
 fn no_content_or_not_found(exists: bool, device: &str) -> Response {
-    if exists { StatusCode::NO_CONTENT.into_response() } else { no_device(device) }
+    if exists {
+        StatusCode::NO_CONTENT.into_response()
+    } else {
+        no_device(device)
+    }
 }
 
 fn no_device(device: &str) -> Response {
-    (StatusCode::NOT_FOUND, format!("there is no device {device}")).into_response()
+    (
+        StatusCode::NOT_FOUND,
+        format!("there is no device {device}"),
+    )
+        .into_response()
 }
 
 #[derive(Deserialize)]
@@ -91,14 +118,22 @@ async fn registers(
     Query(CountQuery { count }): Query<CountQuery>,
 ) -> Response {
     let Some(first) = Register::parse(&format!("{table}:{address}")) else {
-        return (StatusCode::BAD_REQUEST, format!("{table}/{address} is not a valid register")).into_response();
+        return (
+            StatusCode::BAD_REQUEST,
+            format!("{table}/{address} is not a valid register"),
+        )
+            .into_response();
     };
     if plant.address(&device).is_none() {
         return no_device(&device);
     }
     match plant.peek(&device, first, count) {
         Some(values) => Json(json!({ "values": values })).into_response(),
-        None => (StatusCode::NOT_FOUND, format!("{device} does not have {count} registers starting at {first}")).into_response(),
+        None => (
+            StatusCode::NOT_FOUND,
+            format!("{device} does not have {count} registers starting at {first}"),
+        )
+            .into_response(),
     }
 }
 
@@ -114,43 +149,119 @@ mod tests {
     async fn plant() -> Arc<Plant> {
         let site = "[site]\nname=\"x\"\n[segments.s]\n[devices.a]\nsegment=\"s\"\ndriver=\"modbus-tcp\"\naddress=\"127.0.0.1:502\"\n";
         let site = SiteFile::parse(site, "s").expect("a site").site;
-        let options = PlantOptions { bind: Bind::Loopback, ..PlantOptions::default() };
+        let options = PlantOptions {
+            bind: Bind::Loopback,
+            ..PlantOptions::default()
+        };
         Arc::new(Plant::start(&site.devices, options).await.expect("a plant"))
     }
 
-    async fn send_request(plant: &Arc<Plant>, method: Method, path: &str, body: &str) -> (u16, String) {
-        let request = Request::builder().method(method).uri(path).header("content-type", "application/json");
-        let response =
-            router(plant.clone()).oneshot(request.body(Body::from(body.to_owned())).expect("a request")).await.expect("a response");
+    async fn send_request(
+        plant: &Arc<Plant>,
+        method: Method,
+        path: &str,
+        body: &str,
+    ) -> (u16, String) {
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header("content-type", "application/json");
+        let response = router(plant.clone())
+            .oneshot(
+                request
+                    .body(Body::from(body.to_owned()))
+                    .expect("a request"),
+            )
+            .await
+            .expect("a response");
         let status = response.status().as_u16();
-        let body = to_bytes(response.into_body(), 1 << 20).await.expect("a body");
+        let body = to_bytes(response.into_body(), 1 << 20)
+            .await
+            .expect("a body");
         (status, String::from_utf8(body.to_vec()).expect("text"))
     }
 
     #[tokio::test]
     async fn faults_can_be_injected_and_cleared() {
         let plant = plant().await;
-        assert_eq!(send_request(&plant, Method::POST, "/devices/a/fault", r#"{"fault":"slow:250"}"#).await.0, 204);
+        assert_eq!(
+            send_request(
+                &plant,
+                Method::POST,
+                "/devices/a/fault",
+                r#"{"fault":"slow:250"}"#
+            )
+            .await
+            .0,
+            204
+        );
         assert_eq!(plant.fault("a"), Some(Fault::Slow { ms: 250 }));
-        assert!(send_request(&plant, Method::GET, "/devices", "").await.1.contains(r#""fault":"slow:250""#));
-        assert_eq!(send_request(&plant, Method::DELETE, "/devices/a/fault", "").await.0, 204);
+        assert!(
+            send_request(&plant, Method::GET, "/devices", "")
+                .await
+                .1
+                .contains(r#""fault":"slow:250""#)
+        );
+        assert_eq!(
+            send_request(&plant, Method::DELETE, "/devices/a/fault", "")
+                .await
+                .0,
+            204
+        );
         assert_eq!(plant.fault("a"), None);
-        assert_eq!(send_request(&plant, Method::POST, "/devices/a/fault", r#"{"fault":"fire"}"#).await.0, 400);
-        assert_eq!(send_request(&plant, Method::DELETE, "/devices/b/fault", "").await, (404, "there is no device b".into()));
+        assert_eq!(
+            send_request(
+                &plant,
+                Method::POST,
+                "/devices/a/fault",
+                r#"{"fault":"fire"}"#
+            )
+            .await
+            .0,
+            400
+        );
+        assert_eq!(
+            send_request(&plant, Method::DELETE, "/devices/b/fault", "").await,
+            (404, "there is no device b".into())
+        );
     }
 
     #[tokio::test]
     async fn registers_and_write_log_can_be_read() {
         let plant = plant().await;
         let first = Register::parse("holding:10").expect("a register");
-        plant.poke("a", first, &labkeeper_drivers::RawData::Words(vec![7, 8])).expect("the register bank accepts the values");
+        plant
+            .poke("a", first, &labkeeper_drivers::RawData::Words(vec![7, 8]))
+            .expect("the register bank accepts the values");
         assert_eq!(
-            send_request(&plant, Method::GET, "/devices/a/registers/holding/10?count=2", "").await,
+            send_request(
+                &plant,
+                Method::GET,
+                "/devices/a/registers/holding/10?count=2",
+                ""
+            )
+            .await,
             (200, r#"{"values":[7,8]}"#.into())
         );
-        assert_eq!(send_request(&plant, Method::GET, "/devices/a/registers/coil/0", "").await, (200, r#"{"values":[false]}"#.into()));
-        assert_eq!(send_request(&plant, Method::GET, "/devices/a/registers/drawer/0", "").await.0, 400);
-        assert_eq!(send_request(&plant, Method::GET, "/devices/b/registers/coil/0", "").await.0, 404);
-        assert_eq!(send_request(&plant, Method::GET, "/writes?since=5", "").await, (200, "[]".into()));
+        assert_eq!(
+            send_request(&plant, Method::GET, "/devices/a/registers/coil/0", "").await,
+            (200, r#"{"values":[false]}"#.into())
+        );
+        assert_eq!(
+            send_request(&plant, Method::GET, "/devices/a/registers/drawer/0", "")
+                .await
+                .0,
+            400
+        );
+        assert_eq!(
+            send_request(&plant, Method::GET, "/devices/b/registers/coil/0", "")
+                .await
+                .0,
+            404
+        );
+        assert_eq!(
+            send_request(&plant, Method::GET, "/writes?since=5", "").await,
+            (200, "[]".into())
+        );
     }
 }

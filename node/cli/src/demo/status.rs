@@ -1,7 +1,9 @@
-//! The demo's live dashboard: the leader, the segment owners, the sample rates and recent commands. It also accepts typed commands.
+//! The demo's live dashboard: the leader, the segment owners, the sample rates and recent commands.
+//! It also accepts typed commands.
 //!
-//! On a terminal, the dashboard is redrawn in place above the input line. Otherwise, one status line is printed every two seconds. The loop
-//! ends only on an error; the caller decides when to stop.
+//! On a terminal, the dashboard is redrawn in place above the input line. Otherwise, one status
+//! line is printed every two seconds. The loop ends only on an error; the caller decides when to
+//! stop.
 
 use super::Lab;
 use super::children::Process;
@@ -27,7 +29,8 @@ use tokio::time::{MissedTickBehavior, interval};
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a status line is printed if there is no terminal.
 const PRINT_INTERVAL: Duration = Duration::from_secs(2);
-/// How long the nodes may take to respond before the dashboard shows an error. It covers two elections.
+/// How long the nodes may take to respond before the dashboard shows an error. It covers two
+/// elections.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of recent commands on the dashboard.
 const COMMANDS_SHOWN: u32 = 5;
@@ -49,7 +52,9 @@ struct PollResult {
 /// Shows the dashboard until an error occurs.
 pub(super) async fn show(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError> {
     // The `LocalSet` keeps an outage measurement running while the dashboard waits for a response.
-    LocalSet::new().run_until(run_dashboard(lab, with_nemesis)).await
+    LocalSet::new()
+        .run_until(run_dashboard(lab, with_nemesis))
+        .await
 }
 
 async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError> {
@@ -58,13 +63,18 @@ async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError
     let endpoints = lab.plan.nodes().into_iter().map(|node| node.grpc).collect();
     let client = Client::with_endpoints(endpoints, RESPONSE_TIMEOUT)?;
     let mut typed = typed_lines(is_interactive);
-    let mut kill_requests = http_api::listen(&lab.plan.api_address(), lab.plan.web_origins()).await?;
+    let mut kill_requests =
+        http_api::listen(&lab.plan.api_address(), lab.plan.web_origins()).await?;
     let (outage_sender, mut outages) = mpsc::channel(OUTAGE_QUEUE_MAX);
     let mut dashboard = Dashboard::new(is_interactive, output, rand::random(), outage_sender);
     if with_nemesis {
         dashboard.toggle_nemesis(lab).await?;
     }
-    let mut ticks = interval(if is_interactive { DRAW_INTERVAL } else { PRINT_INTERVAL });
+    let mut ticks = interval(if is_interactive {
+        DRAW_INTERVAL
+    } else {
+        PRINT_INTERVAL
+    });
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     if is_interactive {
         screen::clear(output)?;
@@ -84,7 +94,11 @@ async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError
             output.line(status_line(&polled))?;
         }
         if !lab.sim.is_running() {
-            note(format!("the device simulator has exited: {}; {}", lab.sim.state(), lab.sim.last_log_line()));
+            note(format!(
+                "the device simulator has exited: {}; {}",
+                lab.sim.state(),
+                lab.sim.last_log_line()
+            ));
             lab.sim.start()?;
         }
     }
@@ -92,15 +106,25 @@ async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError
 
 async fn poll_cluster(client: &Client) -> PollResult {
     match status::fetch(client).await {
-        Err(failure) => PollResult { error: failure.error.message, ..PollResult::default() },
+        Err(failure) => PollResult {
+            error: failure.error.message,
+            ..PollResult::default()
+        },
         Ok(cluster) => {
-            let commands = list_commands::fetch(client, COMMANDS_SHOWN).await.map(|commands| list_commands::rows(&commands));
-            PollResult { cluster: Some(cluster), commands: commands.unwrap_or_default(), error: String::new() }
+            let commands = list_commands::fetch(client, COMMANDS_SHOWN)
+                .await
+                .map(|commands| list_commands::rows(&commands));
+            PollResult {
+                cluster: Some(cluster),
+                commands: commands.unwrap_or_default(),
+                error: String::new(),
+            }
         }
     }
 }
 
-/// Returns the lines that the user types. A separate thread reads them, and may stay blocked in a read until the program exits.
+/// Returns the lines that the user types. A separate thread reads them, and may stay blocked in a
+/// read until the program exits.
 fn typed_lines(is_interactive: bool) -> mpsc::Receiver<String> {
     let (sender, receiver) = mpsc::channel(INPUT_QUEUE_MAX);
     if is_interactive {
@@ -126,20 +150,38 @@ struct Dashboard {
 }
 
 impl Dashboard {
-    fn new(is_interactive: bool, output: Output, seed: u64, outage_sender: mpsc::Sender<String>) -> Self {
-        Self { is_interactive, output, nemesis: Nemesis::new(seed), events: EventLog::default(), outage_sender }
+    fn new(
+        is_interactive: bool,
+        output: Output,
+        seed: u64,
+        outage_sender: mpsc::Sender<String>,
+    ) -> Self {
+        Self {
+            is_interactive,
+            output,
+            nemesis: Nemesis::new(seed),
+            events: EventLog::default(),
+            outage_sender,
+        }
     }
 
     /// Records an event for the dashboard. Without a terminal, prints it immediately.
     fn report(&mut self, event: &str) -> Result<(), CliError> {
         let line = self.events.add(clock::now(), event);
-        if self.is_interactive { Ok(()) } else { self.output.line(line) }
+        if self.is_interactive {
+            Ok(())
+        } else {
+            self.output.line(line)
+        }
     }
 
     /// Executes a typed command and reports the result.
     async fn handle_input(&mut self, lab: &mut Lab, line: &str) -> Result<(), CliError> {
         let mut words = line.split_whitespace();
-        let (verb, name) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+        let (verb, name) = (
+            words.next().unwrap_or_default(),
+            words.next().unwrap_or_default(),
+        );
         let node = lab.nodes.iter().position(|process| process.name == name);
         match (verb, node) {
             ("kill", None) if name == "leader" => self.kill_leader(lab, None).await,
@@ -153,7 +195,11 @@ impl Dashboard {
     }
 
     /// Kills the leader and starts measuring the outage. The nemesis revives the node later.
-    async fn kill_leader(&mut self, lab: &mut Lab, request: Option<KillRequest>) -> Result<(), CliError> {
+    async fn kill_leader(
+        &mut self,
+        lab: &mut Lab,
+        request: Option<KillRequest>,
+    ) -> Result<(), CliError> {
         let (node, probe) = match self.prepare_leader_kill(lab).await {
             Ok(target) => target,
             Err(reason) => {
@@ -166,29 +212,54 @@ impl Dashboard {
         self.perform(lab, NemesisAction::Kill(node)).await?;
         let outage_sender = self.outage_sender.clone();
         spawn_local(async move {
-            let outage = probe.measure(killed_at).await.map_err(|error| format!("the test command failed: {error}"));
+            let outage = probe
+                .measure(killed_at)
+                .await
+                .map_err(|error| format!("the test command failed: {error}"));
             // The receiver is dropped only when the demo shuts down.
-            let _ = outage_sender.send(outage.as_ref().map_or_else(String::clone, ToString::to_string)).await;
+            let _ = outage_sender
+                .send(
+                    outage
+                        .as_ref()
+                        .map_or_else(String::clone, ToString::to_string),
+                )
+                .await;
             respond(request, outage);
         });
         Ok(())
     }
 
-    /// Returns the leader's index and the command that measures the outage, or the reason why the leader cannot be killed.
+    /// Returns the leader's index and the command that measures the outage, or the reason why the
+    /// leader cannot be killed.
     async fn prepare_leader_kill(&mut self, lab: &mut Lab) -> Result<(usize, OutageProbe), String> {
         let endpoints: Vec<String> = lab.plan.nodes().into_iter().map(|node| node.grpc).collect();
-        let client = Client::with_endpoints(endpoints.clone(), RESPONSE_TIMEOUT).map_err(|error| error.to_string())?;
-        let cluster = status::fetch(&client).await.map_err(|failure| failure.error.message)?;
-        let leader = lab.nodes.iter().position(|process| process.name == cluster.leader).ok_or("there is no leader")?;
-        let probe = OutageProbe::prepare(endpoints, &cluster.leader).await.map_err(|error| error.to_string())?;
+        let client = Client::with_endpoints(endpoints.clone(), RESPONSE_TIMEOUT)
+            .map_err(|error| error.to_string())?;
+        let cluster = status::fetch(&client)
+            .await
+            .map_err(|failure| failure.error.message)?;
+        let leader = lab
+            .nodes
+            .iter()
+            .position(|process| process.name == cluster.leader)
+            .ok_or("there is no leader")?;
+        let probe = OutageProbe::prepare(endpoints, &cluster.leader)
+            .await
+            .map_err(|error| error.to_string())?;
         let up = nodes_up(lab, &cluster);
-        self.nemesis.kill(Instant::now(), leader, &up).ok_or("the quorum would be at risk; this needs at least three nodes, all up")?;
+        self.nemesis
+            .kill(Instant::now(), leader, &up)
+            .ok_or("the quorum would be at risk; this needs at least three nodes, all up")?;
         Ok((leader, probe))
     }
 
     async fn toggle_nemesis(&mut self, lab: &mut Lab) -> Result<(), CliError> {
         let action = self.nemesis.toggle(Instant::now());
-        self.report(if self.nemesis.is_on() { "the nemesis is on" } else { "the nemesis is off" })?;
+        self.report(if self.nemesis.is_on() {
+            "the nemesis is on"
+        } else {
+            "the nemesis is off"
+        })?;
         match action {
             Some(action) => self.perform(lab, action).await,
             None => Ok(()),
@@ -197,7 +268,9 @@ impl Dashboard {
 
     /// Reports completed takeovers, and performs the nemesis action that is due.
     async fn tick(&mut self, lab: &mut Lab, polled: &PollResult) -> Result<(), CliError> {
-        let Some(cluster) = &polled.cluster else { return Ok(()) };
+        let Some(cluster) = &polled.cluster else {
+            return Ok(());
+        };
         for line in self.events.add_takeovers(clock::now(), &cluster.takeovers) {
             if !self.is_interactive {
                 self.output.line(line)?;
@@ -210,8 +283,12 @@ impl Dashboard {
     }
 
     async fn perform(&mut self, lab: &mut Lab, action: NemesisAction) -> Result<(), CliError> {
-        let (NemesisAction::Kill(node) | NemesisAction::Freeze(node) | NemesisAction::Recover(node)) = action;
-        let Some(process) = lab.nodes.get_mut(node) else { return Ok(()) };
+        let (NemesisAction::Kill(node)
+        | NemesisAction::Freeze(node)
+        | NemesisAction::Recover(node)) = action;
+        let Some(process) = lab.nodes.get_mut(node) else {
+            return Ok(());
+        };
         let name = process.name.clone();
         let event = match action {
             NemesisAction::Kill(_) => {
@@ -238,10 +315,17 @@ impl Dashboard {
             Some(cluster) => lines.extend(status::text(cluster).lines().map(str::to_owned)),
         }
         let mut processes = vec![row(["PROCESS", "STATE", "WEB"])];
-        let web_urls: Vec<String> = lab.plan.nodes().into_iter().map(|node| format!("http://{}", node.http)).collect();
+        let web_urls: Vec<String> = lab
+            .plan
+            .nodes()
+            .into_iter()
+            .map(|node| format!("http://{}", node.http))
+            .collect();
         processes.push(vec!["sim".to_owned(), lab.sim.state(), String::new()]);
         let nodes = lab.nodes.iter_mut().zip(web_urls);
-        processes.extend(nodes.map(|(process, web_url): (&mut Process, String)| vec![process.name.clone(), process.state(), web_url]));
+        processes.extend(nodes.map(|(process, web_url): (&mut Process, String)| {
+            vec![process.name.clone(), process.state(), web_url]
+        }));
         lines.push(String::new());
         lines.extend(columns(&processes));
         if polled.commands.len() > 1 {
@@ -257,8 +341,16 @@ impl Dashboard {
 
 /// Returns for each node whether it is running and responding.
 fn nodes_up(lab: &mut Lab, cluster: &v1::GetClusterStatusResponse) -> Vec<bool> {
-    let is_reachable = |name: &str| cluster.nodes.iter().any(|node| node.name == name && node.role() != v1::NodeRole::Unreachable);
-    lab.nodes.iter_mut().map(|process| process.is_up() && is_reachable(&process.name)).collect()
+    let is_reachable = |name: &str| {
+        cluster
+            .nodes
+            .iter()
+            .any(|node| node.name == name && node.role() != v1::NodeRole::Unreachable)
+    };
+    lab.nodes
+        .iter_mut()
+        .map(|process| process.is_up() && is_reachable(&process.name))
+        .collect()
 }
 
 /// Sends the result to the HTTP client that requested the kill, if it is still waiting.
@@ -271,16 +363,30 @@ fn respond(request: Option<KillRequest>, outcome: Result<Outage, String>) {
 /// Summarizes the dashboard in one line.
 fn status_line(polled: &PollResult) -> String {
     let time = &value::time(clock::now())[..19];
-    let Some(cluster) = &polled.cluster else { return format!("{time} no node responds: {}", polled.error) };
-    let or_none = |name: &str| if name.is_empty() { "none".to_owned() } else { name.to_owned() };
-    let owners: Vec<String> = cluster.segments.iter().map(|s| format!("{} {}", s.name, or_none(&s.owner))).collect();
+    let Some(cluster) = &polled.cluster else {
+        return format!("{time} no node responds: {}", polled.error);
+    };
+    let or_none = |name: &str| {
+        if name.is_empty() {
+            "none".to_owned()
+        } else {
+            name.to_owned()
+        }
+    };
+    let owners: Vec<String> = cluster
+        .segments
+        .iter()
+        .map(|s| format!("{} {}", s.name, or_none(&s.owner)))
+        .collect();
     let rate: f64 = cluster.nodes.iter().map(|node| node.samples_per_s).sum();
     // The first row is the header.
     let commands = polled.commands.len().saturating_sub(1);
     let leader = or_none(&cluster.leader);
     let term = cluster.term;
     let owners = owners.join(", ");
-    format!("{time} leader {leader}, term {term}; {owners}; {rate:.0} samples/s; {commands} recent commands")
+    format!(
+        "{time} leader {leader}, term {term}; {owners}; {rate:.0} samples/s; {commands} recent commands"
+    )
 }
 
 #[cfg(test)]
@@ -289,8 +395,15 @@ mod tests {
 
     #[test]
     fn status_line_shows_leader_owners_and_sample_rate() {
-        let segment = |name: &str, owner: &str| v1::SegmentStatus { name: name.into(), owner: owner.into(), ..Default::default() };
-        let node = |rate| v1::NodeStatus { samples_per_s: rate, ..Default::default() };
+        let segment = |name: &str, owner: &str| v1::SegmentStatus {
+            name: name.into(),
+            owner: owner.into(),
+            ..Default::default()
+        };
+        let node = |rate| v1::NodeStatus {
+            samples_per_s: rate,
+            ..Default::default()
+        };
         let cluster = v1::GetClusterStatusResponse {
             leader: "lab-b".into(),
             term: 3,
@@ -298,9 +411,19 @@ mod tests {
             segments: vec![segment("cryo", "lab-a"), segment("vacuum", "")],
             ..Default::default()
         };
-        let polled = PollResult { cluster: Some(cluster), commands: vec![vec![], vec![]], error: String::new() };
-        assert_eq!(&status_line(&polled)[20..], "leader lab-b, term 3; cryo lab-a, vacuum none; 61 samples/s; 1 recent commands");
-        let unreachable = PollResult { error: "a:1: Connection refused".into(), ..PollResult::default() };
+        let polled = PollResult {
+            cluster: Some(cluster),
+            commands: vec![vec![], vec![]],
+            error: String::new(),
+        };
+        assert_eq!(
+            &status_line(&polled)[20..],
+            "leader lab-b, term 3; cryo lab-a, vacuum none; 61 samples/s; 1 recent commands"
+        );
+        let unreachable = PollResult {
+            error: "a:1: Connection refused".into(),
+            ..PollResult::default()
+        };
         assert!(status_line(&unreachable).ends_with("no node responds: a:1: Connection refused"));
     }
 }

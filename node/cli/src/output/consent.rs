@@ -1,4 +1,5 @@
-//! The confirmation prompt before an irreversible operation. The caller first prints what the operation will do.
+//! The confirmation prompt before an irreversible operation. The caller first prints what the
+//! operation will do.
 
 use super::prompt::{ask_yes_no, can_prompt};
 use crate::error::CliError;
@@ -21,6 +22,10 @@ impl Consent {
         if self.yes || can_prompt() && ask_yes_no("continue?")? {
             return Ok(());
         }
-        Err(CliError::usage(ErrorCode::BadRequest, "not confirmed, so nothing was changed", "pass --yes to confirm"))
+        Err(CliError::usage(
+            ErrorCode::BadRequest,
+            "not confirmed, so nothing was changed",
+            "pass --yes to confirm",
+        ))
     }
 }

@@ -34,13 +34,16 @@ impl Output {
     /// As [`Output::line`].
     pub(super) fn text(&self, text: &str) -> Result<(), CliError> {
         let mut out = std::io::stdout().lock();
-        out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| match error.kind() {
-            std::io::ErrorKind::BrokenPipe => CliError::output_closed(),
-            _ => CliError::internal(format!("standard output: {error}")),
-        })
+        out.write_all(text.as_bytes())
+            .and_then(|()| out.flush())
+            .map_err(|error| match error.kind() {
+                std::io::ErrorKind::BrokenPipe => CliError::output_closed(),
+                _ => CliError::internal(format!("standard output: {error}")),
+            })
     }
 
-    /// Prints a value as JSON: indented for a single document, or on one line for an item of a stream.
+    /// Prints a value as JSON: indented for a single document, or on one line for an item of a
+    /// stream.
     ///
     /// # Errors
     /// As [`Output::line`].
@@ -76,7 +79,8 @@ pub(super) enum JsonLayout {
     Line,
 }
 
-/// Prints a progress, warning or error line on standard error. A write error is ignored, because there is nowhere to report it.
+/// Prints a progress, warning or error line on standard error. A write error is ignored, because
+/// there is nowhere to report it.
 pub(super) fn note(text: impl AsRef<str>) {
     let _ = writeln!(std::io::stderr().lock(), "{}", text.as_ref());
 }
@@ -85,10 +89,26 @@ pub(super) fn note(text: impl AsRef<str>) {
 #[must_use]
 pub(super) fn columns(rows: &[Vec<String>]) -> Vec<String> {
     let count = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0);
+    let width = |column: usize| {
+        rows.iter()
+            .filter_map(|row| row.get(column))
+            .map(|cell| cell.chars().count())
+            .max()
+            .unwrap_or(0)
+    };
     let widths: Vec<usize> = (0..count).map(width).collect();
     let pad = |(cell, width): (&String, &usize)| format!("{cell:<width$}", width = *width);
-    rows.iter().map(|row| row.iter().zip(&widths).map(pad).collect::<Vec<_>>().join("  ").trim_end().to_owned()).collect()
+    rows.iter()
+        .map(|row| {
+            row.iter()
+                .zip(&widths)
+                .map(pad)
+                .collect::<Vec<_>>()
+                .join("  ")
+                .trim_end()
+                .to_owned()
+        })
+        .collect()
 }
 
 /// Builds a table row.
@@ -103,7 +123,18 @@ mod tests {
 
     #[test]
     fn columns_align_by_characters_without_trailing_spaces() {
-        let rows = [row(["TAG", "VALUE", "UNIT"]), row(["cryo/a/t", "1", "°C"]), row(["b", "22.5", ""])];
-        assert_eq!(columns(&rows), ["TAG       VALUE  UNIT", "cryo/a/t  1      °C", "b         22.5"]);
+        let rows = [
+            row(["TAG", "VALUE", "UNIT"]),
+            row(["cryo/a/t", "1", "°C"]),
+            row(["b", "22.5", ""]),
+        ];
+        assert_eq!(
+            columns(&rows),
+            [
+                "TAG       VALUE  UNIT",
+                "cryo/a/t  1      °C",
+                "b         22.5"
+            ]
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Redraws a part of the terminal in place.
 //!
-//! This module does not depend on the content. It uses ECMA-48 escape sequences, which all current terminals support.
+//! This module does not depend on the content. It uses ECMA-48 escape sequences, which all current
+//! terminals support.
 
 use super::Output;
 use crate::error::CliError;
@@ -44,27 +45,37 @@ fn size() -> (usize, usize) {
     }
 }
 
-/// Returns the lines that fit above the last row of the screen. If there are too many, it keeps the last line (the summary), drops those
-/// before it, and states how many were dropped.
+/// Returns the lines that fit above the last row of the screen. If there are too many, it keeps the
+/// last line (the summary), drops those before it, and states how many were dropped.
 fn fit(lines: &[String], rows: usize, columns: usize) -> Vec<String> {
     let rows_available = rows.saturating_sub(1).max(2);
     let mut shown: Vec<String> = lines.to_vec();
     if lines.len() > rows_available {
         let last = shown.pop().unwrap_or_default();
         shown.truncate(rows_available - 1);
-        shown.push(format!("... {} more lines; {last}", lines.len() - rows_available));
+        shown.push(format!(
+            "... {} more lines; {last}",
+            lines.len() - rows_available
+        ));
     }
-    shown.iter().map(|line| line.chars().take(columns).collect()).collect()
+    shown
+        .iter()
+        .map(|line| line.chars().take(columns).collect())
+        .collect()
 }
 
-/// Returns the text that draws the lines from the top and clears the rest. `ESC[H` moves the cursor home, `ESC[K` clears to the end of the
-/// row, and `ESC[J` clears to the end of the screen.
+/// Returns the text that draws the lines from the top and clears the rest. `ESC[H` moves the cursor
+/// home, `ESC[K` clears to the end of the row, and `ESC[J` clears to the end of the screen.
 fn frame(lines: &[String], rows: usize, columns: usize) -> String {
-    let body: String = fit(lines, rows, columns).iter().map(|line| format!("{line}\x1b[K\r\n")).collect();
+    let body: String = fit(lines, rows, columns)
+        .iter()
+        .map(|line| format!("{line}\x1b[K\r\n"))
+        .collect();
     format!("\x1b[H{body}\x1b[J")
 }
 
-/// As [`frame`], but leaves the last row untouched. `ESC 7` and `ESC 8` save and restore the cursor.
+/// As [`frame`], but leaves the last row untouched. `ESC 7` and `ESC 8` save and restore the
+/// cursor.
 fn frame_above_prompt(lines: &[String], rows: usize, columns: usize) -> String {
     let mut shown = fit(lines, rows, columns);
     shown.resize(rows.saturating_sub(1).max(2), String::new());
@@ -80,8 +91,14 @@ mod tests {
     fn frame_is_truncated_to_the_screen_size() {
         let lines: Vec<String> = (0..10).map(|i| format!("line {i}")).collect();
         let drawn = frame(&lines, 5, 80);
-        assert_eq!(drawn, "\x1b[Hline 0\x1b[K\r\nline 1\x1b[K\r\nline 2\x1b[K\r\n... 6 more lines; line 9\x1b[K\r\n\x1b[J");
+        assert_eq!(
+            drawn,
+            "\x1b[Hline 0\x1b[K\r\nline 1\x1b[K\r\nline 2\x1b[K\r\n... 6 more lines; line 9\x1b[K\r\n\x1b[J"
+        );
         assert_eq!(frame(&lines[..1], 5, 4), "\x1b[Hline\x1b[K\r\n\x1b[J");
-        assert_eq!(frame_above_prompt(&lines[..1], 4, 80), "\x1b7\x1b[Hline 0\x1b[K\r\n\x1b[K\r\n\x1b[K\x1b8");
+        assert_eq!(
+            frame_above_prompt(&lines[..1], 4, 80),
+            "\x1b7\x1b[Hline 0\x1b[K\r\n\x1b[K\r\n\x1b[K\x1b8"
+        );
     }
 }

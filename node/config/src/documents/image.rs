@@ -1,13 +1,16 @@
 //! Determines the type of a drawing's image from its bytes, and chooses its file name.
 //!
-//! Images are not sanitized. A node delivers them only as data in JSON, and the web UI shows them only in `<img>`, where no script runs.
+//! Images are not sanitized. A node delivers them only as data in JSON, and the web UI shows them
+//! only in `<img>`, where no script runs.
 
 use labkeeper_model::Name;
 
 /// The message for bytes that [`ImageType::of`] does not recognize. It follows the file's name.
-pub const UNKNOWN_TYPE: &str = "is not a PNG, a JPEG, or an SVG in UTF-8 with xmlns=\"http://www.w3.org/2000/svg\"";
+pub const UNKNOWN_TYPE: &str =
+    "is not a PNG, a JPEG, or an SVG in UTF-8 with xmlns=\"http://www.w3.org/2000/svg\"";
 
-/// Maximum length of a generated file name without its extension. It leaves room for a suffix within the 64 bytes of a name.
+/// Maximum length of a generated file name without its extension. It leaves room for a suffix
+/// within the 64 bytes of a name.
 const STEM_LEN_MAX: usize = 48;
 
 /// A supported type of image.
@@ -38,15 +41,23 @@ impl ImageType {
         }
     }
 
-    /// Turns the name of an uploaded file into a valid file name. A name that is valid already is returned unchanged.
+    /// Turns the name of an uploaded file into a valid file name. A name that is valid already is
+    /// returned unchanged.
     #[must_use]
     pub fn file_name(self, uploaded: &str) -> String {
         if is_file_name(uploaded) {
             return uploaded.to_owned();
         }
         let stem = uploaded.rsplit_once('.').map_or(uploaded, |(stem, _)| stem);
-        let words: Vec<&str> = stem.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
-        let mut stem = if words.is_empty() { "image".to_owned() } else { words.join("-").to_ascii_lowercase() };
+        let words: Vec<&str> = stem
+            .split(|c: char| !c.is_ascii_alphanumeric())
+            .filter(|word| !word.is_empty())
+            .collect();
+        let mut stem = if words.is_empty() {
+            "image".to_owned()
+        } else {
+            words.join("-").to_ascii_lowercase()
+        };
         stem.truncate(STEM_LEN_MAX);
         let extension = match self {
             Self::Svg => "svg",
@@ -61,15 +72,25 @@ impl ImageType {
 #[must_use]
 pub fn is_file_name(text: &str) -> bool {
     let extension = text.rsplit_once('.').map_or("", |(_, extension)| extension);
-    Name::new(text).is_ok() && ["svg", "png", "jpg", "jpeg"].iter().any(|known| extension.eq_ignore_ascii_case(known))
+    Name::new(text).is_ok()
+        && ["svg", "png", "jpg", "jpeg"]
+            .iter()
+            .any(|known| extension.eq_ignore_ascii_case(known))
 }
 
-/// Checks whether the first element of an XML text is `svg`. Browsers show it as an image only if it declares the SVG namespace.
+/// Checks whether the first element of an XML text is `svg`. Browsers show it as an image only if
+/// it declares the SVG namespace.
 fn is_svg(text: &str) -> bool {
     let mut rest = text.trim_start_matches('\u{feff}').trim_start();
     while rest.starts_with("<?") || rest.starts_with("<!") {
-        let start = if rest.starts_with("<!--") { rest.find("-->") } else { Some(1) };
-        let Some(next) = start.and_then(|start| Some(start + rest[start..].find('<')?)) else { return false };
+        let start = if rest.starts_with("<!--") {
+            rest.find("-->")
+        } else {
+            Some(1)
+        };
+        let Some(next) = start.and_then(|start| Some(start + rest[start..].find('<')?)) else {
+            return false;
+        };
         rest = &rest[next..];
     }
     rest.starts_with("<svg") && text.contains("http://www.w3.org/2000/svg")
@@ -83,18 +104,32 @@ mod tests {
     fn type_is_determined_from_the_bytes() {
         let svg = "<svg xmlns=\"http://www.w3.org/2000/svg\"/>";
         let prolog = "\u{feff}<?xml version=\"1.0\"?>\n<!-- <b>editor</b> -->\n<!DOCTYPE svg [<!ENTITY a \"b\">]>\n";
-        assert_eq!(ImageType::of(format!("{prolog}{svg}").as_bytes()), Some(ImageType::Svg));
+        assert_eq!(
+            ImageType::of(format!("{prolog}{svg}").as_bytes()),
+            Some(ImageType::Svg)
+        );
         assert_eq!(ImageType::of(b"\x89PNG\r\n\x1a\n"), Some(ImageType::Png));
         assert_eq!(ImageType::of(b"\xFF\xD8\xFF\xE0"), Some(ImageType::Jpeg));
-        for other in [format!("<html>{svg}</html>"), format!("<!-- {svg}"), "<svg/>".into(), "GIF89a".into(), "<!".into(), String::new()] {
+        for other in [
+            format!("<html>{svg}</html>"),
+            format!("<!-- {svg}"),
+            "<svg/>".into(),
+            "GIF89a".into(),
+            "<!".into(),
+            String::new(),
+        ] {
             assert_eq!(ImageType::of(other.as_bytes()), None, "{other}");
         }
     }
 
     #[test]
     fn uploaded_names_become_file_names() {
-        let names = ["Stand_2.SVG", "../My Stand (1).svg", "図.svg", "notes.toml"].map(|name| ImageType::Svg.file_name(name));
-        assert_eq!(names, ["Stand_2.SVG", "my-stand-1.svg", "image.svg", "notes.svg"]);
+        let names = ["Stand_2.SVG", "../My Stand (1).svg", "図.svg", "notes.toml"]
+            .map(|name| ImageType::Svg.file_name(name));
+        assert_eq!(
+            names,
+            ["Stand_2.SVG", "my-stand-1.svg", "image.svg", "notes.svg"]
+        );
         assert!(is_file_name(&ImageType::Png.file_name(&"long ".repeat(50))));
     }
 }

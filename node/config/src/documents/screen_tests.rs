@@ -1,4 +1,5 @@
-//! Tests the screen format: its canonical text, its errors, and the round trip of generated screens.
+//! Tests the screen format: its canonical text, its errors, and the round trip of generated
+//! screens.
 
 use super::check;
 use super::screen::{CARD_TYPES, SYMBOLS, needs_level_four, parse, parse_head, to_toml};
@@ -34,7 +35,12 @@ Close the "gate".
 Then vent.""""#;
 
 fn errors(text: &str) -> Vec<String> {
-    check("screen", "s.toml", text).expect_err("an invalid screen").findings.iter().map(ToString::to_string).collect()
+    check("screen", "s.toml", text)
+        .expect_err("an invalid screen")
+        .findings
+        .iter()
+        .map(ToString::to_string)
+        .collect()
 }
 
 #[test]
@@ -47,9 +53,15 @@ fn layout_comments_and_defaults_do_not_change_the_canonical_text() {
         { symbol = 'pipe', points = [[10, 55], [40, 55]] }]\r\n\
         [[cards]]\r\ntype = 'text'\r\ntext = '''Close the \"gate\".\r\nThen vent.'''\r\n";
     let checked = check("screen", "s.toml", by_hand).expect("a valid screen");
-    assert_eq!(checked.text, CANONICAL.replace("\"gate\"", "\\\"gate\\\"") + "\n");
+    assert_eq!(
+        checked.text,
+        CANONICAL.replace("\"gate\"", "\\\"gate\\\"") + "\n"
+    );
     assert_eq!(Vec::from_iter(checked.images), ["stand.svg"]);
-    assert_eq!(Vec::from_iter(checked.tags), ["vacuum/stand/gate", "vacuum/stand/gauge"]);
+    assert_eq!(
+        Vec::from_iter(checked.tags),
+        ["vacuum/stand/gate", "vacuum/stand/gauge"]
+    );
 }
 
 #[test]
@@ -74,22 +86,41 @@ fn every_error_has_its_file_line_and_remedy() {
 #[test]
 fn numbers_that_are_not_finite_are_rejected() {
     for number in [f64::NAN, f64::INFINITY] {
-        let traces = vec![v1::Trace { tag: "a/b/c".into(), max: Some(number), ..v1::Trace::default() }];
-        let cards = vec![v1::Card { r#type: "trend".into(), traces, ..v1::Card::default() }];
-        let found = errors(&to_toml(&v1::Screen { cards, ..v1::Screen::default() }));
-        assert!(found[0].contains("cards.0.traces.0.max: is not a finite number"), "{found:?}");
+        let traces = vec![v1::Trace {
+            tag: "a/b/c".into(),
+            max: Some(number),
+            ..v1::Trace::default()
+        }];
+        let cards = vec![v1::Card {
+            r#type: "trend".into(),
+            traces,
+            ..v1::Card::default()
+        }];
+        let found = errors(&to_toml(&v1::Screen {
+            cards,
+            ..v1::Screen::default()
+        }));
+        assert!(
+            found[0].contains("cards.0.traces.0.max: is not a finite number"),
+            "{found:?}"
+        );
     }
 }
 
 fn valve_with(keys: &str) -> String {
-    format!("[[cards]]\ntype = 'drawing'\nitems = [{{ symbol = 'valve', tag = 'a/b/c', at = [1, 2], {keys} }}]\n")
+    format!(
+        "[[cards]]\ntype = 'drawing'\nitems = [{{ symbol = 'valve', tag = 'a/b/c', at = [1, 2], {keys} }}]\n"
+    )
 }
 
 #[test]
 fn symbol_maps_states_and_operates_another_tag() {
-    let text = valve_with("states = { 'Half way' = 'moving', 2 = 'open', -1 = 'closed' }, operate = 'a/b/d'");
+    let text = valve_with(
+        "states = { 'Half way' = 'moving', 2 = 'open', -1 = 'closed' }, operate = 'a/b/d'",
+    );
     let checked = check("screen", "s.toml", &text).expect("a valid screen");
-    let keys = r#"operate = "a/b/d", states = { -1 = "closed", 2 = "open", "half way" = "moving" }"#;
+    let keys =
+        r#"operate = "a/b/d", states = { -1 = "closed", 2 = "open", "half way" = "moving" }"#;
     assert!(checked.text.contains(keys), "{}", checked.text);
     assert_eq!(Vec::from_iter(checked.tags), ["a/b/c", "a/b/d"]);
     assert_eq!(Vec::from_iter(checked.written_tags), ["a/b/d"]);
@@ -99,9 +130,18 @@ fn symbol_maps_states_and_operates_another_tag() {
 fn ambiguous_states_are_rejected() {
     for (keys, message) in [
         ("states = { 1 = 'closd' }", "did you mean \"closed\"?"),
-        ("states = { 1 = 'open', true = 'closed' }", "has two entries for one value"),
-        ("states = { zu = 'open', ZU = 'closed' }", "has two entries for one value"),
-        ("states = { 1 = 'open' }, on_above = 2", "cannot be combined with states"),
+        (
+            "states = { 1 = 'open', true = 'closed' }",
+            "has two entries for one value",
+        ),
+        (
+            "states = { zu = 'open', ZU = 'closed' }",
+            "has two entries for one value",
+        ),
+        (
+            "states = { 1 = 'open' }, on_above = 2",
+            "cannot be combined with states",
+        ),
     ] {
         let found = errors(&valve_with(keys));
         assert!(found[0].contains(message), "{found:?}");
@@ -110,12 +150,27 @@ fn ambiguous_states_are_rejected() {
 
 #[test]
 fn only_new_keys_need_level_four() {
-    let keys = ["operate = 'a/b/d'", "states = { 1 = 'open' }", "on_above = 0", "label = 'operate = 1'"];
-    assert_eq!(keys.map(|keys| needs_level_four(&valve_with(keys))), [true, true, true, false]);
+    let keys = [
+        "operate = 'a/b/d'",
+        "states = { 1 = 'open' }",
+        "on_above = 0",
+        "label = 'operate = 1'",
+    ];
+    assert_eq!(
+        keys.map(|keys| needs_level_four(&valve_with(keys))),
+        [true, true, true, false]
+    );
 }
 
 fn any_text() -> impl Strategy<Value = String> {
-    vec(prop_oneof![any::<char>(), select(vec!['"', '\'', '\\', '\n', '\r', '[', ' '])], 0..12).prop_map(String::from_iter)
+    vec(
+        prop_oneof![
+            any::<char>(),
+            select(vec!['"', '\'', '\\', '\n', '\r', '[', ' '])
+        ],
+        0..12,
+    )
+    .prop_map(String::from_iter)
 }
 
 fn any_percent() -> impl Strategy<Value = f64> {
@@ -123,39 +178,134 @@ fn any_percent() -> impl Strategy<Value = f64> {
 }
 
 fn any_trace() -> impl Strategy<Value = v1::Trace> {
-    (0..=16_u32, any::<[bool; 3]>(), 1.0..10.0_f64, -20..20_i32).prop_map(|(lane, [right, log, is_fixed], mantissa, exponent)| {
-        let min = is_fixed.then_some(mantissa * 10.0_f64.powi(exponent));
-        v1::Trace { tag: "a/b/c".into(), lane, right, log, min, max: min.map(|min| min * 3.0) }
-    })
+    (0..=16_u32, any::<[bool; 3]>(), 1.0..10.0_f64, -20..20_i32).prop_map(
+        |(lane, [right, log, is_fixed], mantissa, exponent)| {
+            let min = is_fixed.then_some(mantissa * 10.0_f64.powi(exponent));
+            v1::Trace {
+                tag: "a/b/c".into(),
+                lane,
+                right,
+                log,
+                min,
+                max: min.map(|min| min * 3.0),
+            }
+        },
+    )
 }
 
 fn any_item() -> impl Strategy<Value = v1::DrawingItem> {
-    (select(SYMBOLS), any_text(), vec(any_percent(), 4), 0..360_u32).prop_map(|(symbol, label, numbers, rotation)| {
-        let (x, y, width, height) = (numbers[0], numbers[1], numbers[2], numbers[3]);
-        let base = v1::DrawingItem { symbol: symbol.into(), label, width, height, ..v1::DrawingItem::default() };
-        match symbol {
-            "pipe" => v1::DrawingItem { points: vec![v1::DrawingPoint { x, y }, v1::DrawingPoint { x: y, y: x }], ..base },
-            "text" => v1::DrawingItem { x, y, rotation, height: 0.0, ..base },
-            "link" => v1::DrawingItem { x, y, screen: "other".into(), ..base },
-            "level" | "vessel" => v1::DrawingItem { x, y, min: Some(-x - 1.0), max: Some(y), ..base },
-            "valve" => v1::DrawingItem { x, y, rotation, states: [(x.to_string(), "closed".to_owned())].into(), ..base },
-            "pump" => v1::DrawingItem { x, y, rotation, operate: "a/b/d".into(), on_above: Some(x), ..base },
-            _ => v1::DrawingItem { x, y, rotation, tag: "a/b/c".into(), ..base },
-        }
-    })
+    (
+        select(SYMBOLS),
+        any_text(),
+        vec(any_percent(), 4),
+        0..360_u32,
+    )
+        .prop_map(|(symbol, label, numbers, rotation)| {
+            let (x, y, width, height) = (numbers[0], numbers[1], numbers[2], numbers[3]);
+            let base = v1::DrawingItem {
+                symbol: symbol.into(),
+                label,
+                width,
+                height,
+                ..v1::DrawingItem::default()
+            };
+            match symbol {
+                "pipe" => v1::DrawingItem {
+                    points: vec![v1::DrawingPoint { x, y }, v1::DrawingPoint { x: y, y: x }],
+                    ..base
+                },
+                "text" => v1::DrawingItem {
+                    x,
+                    y,
+                    rotation,
+                    height: 0.0,
+                    ..base
+                },
+                "link" => v1::DrawingItem {
+                    x,
+                    y,
+                    screen: "other".into(),
+                    ..base
+                },
+                "level" | "vessel" => v1::DrawingItem {
+                    x,
+                    y,
+                    min: Some(-x - 1.0),
+                    max: Some(y),
+                    ..base
+                },
+                "valve" => v1::DrawingItem {
+                    x,
+                    y,
+                    rotation,
+                    states: [(x.to_string(), "closed".to_owned())].into(),
+                    ..base
+                },
+                "pump" => v1::DrawingItem {
+                    x,
+                    y,
+                    rotation,
+                    operate: "a/b/d".into(),
+                    on_above: Some(x),
+                    ..base
+                },
+                _ => v1::DrawingItem {
+                    x,
+                    y,
+                    rotation,
+                    tag: "a/b/c".into(),
+                    ..base
+                },
+            }
+        })
 }
 
 fn any_card() -> impl Strategy<Value = v1::Card> {
-    let parts = (select(CARD_TYPES), any_text(), any_text(), 1..=4_u32, 1..3_000_u32, vec(any_trace(), 1..3), vec(any_item(), 0..4));
+    let parts = (
+        select(CARD_TYPES),
+        any_text(),
+        any_text(),
+        1..=4_u32,
+        1..3_000_u32,
+        vec(any_trace(), 1..3),
+        vec(any_item(), 0..4),
+    );
     parts.prop_map(|(card_type, title, text, width, length, traces, items)| {
-        let base = v1::Card { r#type: card_type.into(), title, width, ..v1::Card::default() };
+        let base = v1::Card {
+            r#type: card_type.into(),
+            title,
+            width,
+            ..v1::Card::default()
+        };
         match card_type {
-            "value" => v1::Card { tag: "a/b/c".into(), ..base },
-            "setpoint" => v1::Card { tag: "a/b/c".into(), readback: "a/b/d".into(), ..base },
-            "table" | "alarms" | "notes" => v1::Card { tags: vec!["a/*/c".into(), "a/b".into()], ..base },
-            "trend" => v1::Card { window_s: length * 60_u32.pow(width - 1) / 3 + 1, traces, ..base },
-            "drawing" => v1::Card { image: "stand.svg".into(), height: 62.5, items, ..base },
-            "preset" => v1::Card { preset: "night".into(), ..base },
+            "value" => v1::Card {
+                tag: "a/b/c".into(),
+                ..base
+            },
+            "setpoint" => v1::Card {
+                tag: "a/b/c".into(),
+                readback: "a/b/d".into(),
+                ..base
+            },
+            "table" | "alarms" | "notes" => v1::Card {
+                tags: vec!["a/*/c".into(), "a/b".into()],
+                ..base
+            },
+            "trend" => v1::Card {
+                window_s: length * 60_u32.pow(width - 1) / 3 + 1,
+                traces,
+                ..base
+            },
+            "drawing" => v1::Card {
+                image: "stand.svg".into(),
+                height: 62.5,
+                items,
+                ..base
+            },
+            "preset" => v1::Card {
+                preset: "night".into(),
+                ..base
+            },
             _ => v1::Card { text, ..base },
         }
     })

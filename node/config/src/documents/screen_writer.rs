@@ -1,7 +1,8 @@
 //! Writes the canonical TOML of a screen.
 //!
-//! Keys have a fixed order, and defaults are omitted. Each tag, trace and drawing item has its own line with a trailing comma, so a change
-//! to one of them changes one line of the file. The layout is written here and not by a library, so that no upgrade can change it.
+//! Keys have a fixed order, and defaults are omitted. Each tag, trace and drawing item has its own
+//! line with a trailing comma, so a change to one of them changes one line of the file. The layout
+//! is written here and not by a library, so that no upgrade can change it.
 
 use super::screen::{SYMBOLS_WITH_STATE, WINDOW_DEFAULT_S, default_width};
 use labkeeper_proto::v1;
@@ -33,7 +34,11 @@ impl Keys {
 
     fn list(&mut self, key: &str, elements: impl Iterator<Item = String>) {
         let lines: Vec<String> = elements.collect();
-        self.add_if(!lines.is_empty(), key, &format!("[\n  {},\n]", lines.join(",\n  ")));
+        self.add_if(
+            !lines.is_empty(),
+            key,
+            &format!("[\n  {},\n]", lines.join(",\n  ")),
+        );
     }
 
     fn inline(&self) -> String {
@@ -41,14 +46,18 @@ impl Keys {
     }
 }
 
-/// Writes a screen as TOML, without the fields that its cards and symbols do not use. The screen need not be valid.
+/// Writes a screen as TOML, without the fields that its cards and symbols do not use. The screen
+/// need not be valid.
 #[must_use]
 pub fn to_toml(screen: &v1::Screen) -> String {
     let mut head = Keys::default();
     head.text("title", &screen.title);
     head.add_if(screen.start, "start", "true");
     let head = (!head.0.is_empty()).then(|| format!("{}\n", head.0.join("\n")));
-    let cards = screen.cards.iter().map(|card| format!("[[cards]]\n{}\n", card_keys(card).0.join("\n")));
+    let cards = screen
+        .cards
+        .iter()
+        .map(|card| format!("[[cards]]\n{}\n", card_keys(card).0.join("\n")));
     head.into_iter().chain(cards).collect::<Vec<_>>().join("\n")
 }
 
@@ -56,7 +65,11 @@ fn card_keys(card: &v1::Card) -> Keys {
     let mut keys = Keys::default();
     keys.text("type", &card.r#type);
     keys.text("title", &card.title);
-    keys.add_if(card.width != 0 && card.width != default_width(&card.r#type), "width", &card.width.to_string());
+    keys.add_if(
+        card.width != 0 && card.width != default_width(&card.r#type),
+        "width",
+        &card.width.to_string(),
+    );
     match card.r#type.as_str() {
         "value" => keys.text("tag", &card.tag),
         "setpoint" => {
@@ -65,7 +78,11 @@ fn card_keys(card: &v1::Card) -> Keys {
         }
         "table" | "alarms" | "notes" => keys.list("tags", card.tags.iter().map(|tag| quoted(tag))),
         "trend" => {
-            keys.add_if(card.window_s != 0 && card.window_s != WINDOW_DEFAULT_S, "window", &window(card.window_s));
+            keys.add_if(
+                card.window_s != 0 && card.window_s != WINDOW_DEFAULT_S,
+                "window",
+                &window(card.window_s),
+            );
             keys.list("traces", card.traces.iter().map(trace_table));
         }
         "drawing" => {
@@ -106,11 +123,19 @@ fn item_table(item: &v1::DrawingItem) -> String {
     }
     if SYMBOLS_WITH_STATE.contains(&item.symbol.as_str()) {
         keys.add_if(!item.states.is_empty(), "states", &states_table(item));
-        keys.add_if(item.on_above.is_some(), "on_above", &number(item.on_above.unwrap_or_default()));
+        keys.add_if(
+            item.on_above.is_some(),
+            "on_above",
+            &number(item.on_above.unwrap_or_default()),
+        );
     }
     keys.text("label", &item.label);
     if item.symbol == "pipe" {
-        let points: Vec<String> = item.points.iter().map(|point| pair(point.x, point.y)).collect();
+        let points: Vec<String> = item
+            .points
+            .iter()
+            .map(|point| pair(point.x, point.y))
+            .collect();
         keys.add("points", &format!("[{}]", points.join(", ")));
     } else {
         keys.add("at", &pair(item.x, item.y));
@@ -130,8 +155,15 @@ fn item_table(item: &v1::DrawingItem) -> String {
 fn states_table(item: &v1::DrawingItem) -> String {
     let mut keys = Keys::default();
     for (value, state) in &item.states {
-        let is_bare = !value.is_empty() && value.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
-        let key = if is_bare { value.clone() } else { quoted(value) };
+        let is_bare = !value.is_empty()
+            && value
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+        let key = if is_bare {
+            value.clone()
+        } else {
+            quoted(value)
+        };
         keys.add(&key, &quoted(state));
     }
     keys.inline()
@@ -155,7 +187,10 @@ fn number(value: f64) -> String {
 /// Writes a duration in the largest unit that divides it.
 fn window(seconds: u32) -> String {
     let units = [(86_400_u32, "d"), (3_600, "h"), (60, "m")];
-    let (length, unit) = units.into_iter().find(|(length, _)| seconds.is_multiple_of(*length)).unwrap_or((1, "s"));
+    let (length, unit) = units
+        .into_iter()
+        .find(|(length, _)| seconds.is_multiple_of(*length))
+        .unwrap_or((1, "s"));
     format!("\"{}{unit}\"", seconds / length)
 }
 
@@ -163,7 +198,8 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", escaped(text))
 }
 
-/// Escapes a text for a TOML basic string. Control characters are escaped too, so the file is safe to print on a terminal.
+/// Escapes a text for a TOML basic string. Control characters are escaped too, so the file is safe
+/// to print on a terminal.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {

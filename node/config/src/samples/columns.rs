@@ -37,7 +37,8 @@ pub(super) struct Columns {
     /// The time-of-day column, if it is separate from the date.
     time_of_day: Option<usize>,
     pub(super) values: ValueLayout,
-    /// In the wide format, the column that gives the unit of each tag column, in the order of the tag columns.
+    /// In the wide format, the column that gives the unit of each tag column, in the order of the
+    /// tag columns.
     pub(super) unit_columns: Vec<Option<UnitColumn>>,
 }
 
@@ -54,15 +55,24 @@ pub(super) enum ValueLayout {
     /// One column per tag, in ascending order.
     Wide(Vec<(usize, TagPath)>),
     /// One row per value.
-    Long { tag: usize, value: usize, text: Option<usize>, unit: Option<usize>, quality: Option<usize>, aggregates: Vec<usize> },
+    Long {
+        tag: usize,
+        value: usize,
+        text: Option<usize>,
+        unit: Option<usize>,
+        quality: Option<usize>,
+        aggregates: Vec<usize>,
+    },
 }
 
-/// Normalizes a header for matching. Strips a suffix, as in `Time (UTC)`, and the spaces around a slash, as in `Datum / Zeit`.
+/// Normalizes a header for matching. Strips a suffix, as in `Time (UTC)`, and the spaces around a
+/// slash, as in `Datum / Zeit`.
 pub(super) fn header_key(header: &str) -> String {
     normalize_header(short_name(header)).replace("_/_", "/")
 }
 
-/// Returns a header without the text that follows a comma or a bracket. `Temp, °F (S/N: 1)` becomes `Temp`.
+/// Returns a header without the text that follows a comma or a bracket. `Temp, °F (S/N: 1)` becomes
+/// `Temp`.
 fn short_name(header: &str) -> &str {
     units::strip_suffix(header.split(',').next().unwrap_or(header))
 }
@@ -72,10 +82,18 @@ pub(super) fn index_of(name: &str) -> Option<usize> {
     name.trim().parse::<usize>().ok()?.checked_sub(1)
 }
 
-/// Finds a column by its header or its number. Numbers are not used if a header is itself a number, because they would be ambiguous.
+/// Finds a column by its header or its number. Numbers are not used if a header is itself a number,
+/// because they would be ambiguous.
 fn find_named(headers: &StringRecord, name: &str) -> Option<usize> {
-    let by_number = || index_of(name).filter(|index| *index < headers.len() && headers.iter().all(|header| index_of(header).is_none()));
-    headers.iter().position(|header| header_matches(header, name)).or_else(by_number)
+    let by_number = || {
+        index_of(name).filter(|index| {
+            *index < headers.len() && headers.iter().all(|header| index_of(header).is_none())
+        })
+    };
+    headers
+        .iter()
+        .position(|header| header_matches(header, name))
+        .or_else(by_number)
 }
 
 fn header_matches(header: &str, name: &str) -> bool {
@@ -83,38 +101,60 @@ fn header_matches(header: &str, name: &str) -> bool {
 }
 
 fn find_column(headers: &StringRecord, names: &[&str]) -> Option<usize> {
-    headers.iter().position(|header| names.contains(&header_key(header).as_str()))
+    headers
+        .iter()
+        .position(|header| names.contains(&header_key(header).as_str()))
 }
 
-/// Checks whether a row is the header row. It must name the time column and at least one other column.
+/// Checks whether a row is the header row. It must name the time column and at least one other
+/// column.
 pub(super) fn is_header(row: &StringRecord, time_names: &[String]) -> bool {
     let has_time = match time_names {
         [] => find_column(row, TIME_HEADERS).is_some() || find_column(row, DATE_HEADERS).is_some(),
-        named => named.iter().all(|name| row.iter().any(|header| header_matches(header, name))),
+        named => named
+            .iter()
+            .all(|name| row.iter().any(|header| header_matches(header, name))),
     };
     has_time && row.iter().filter(|cell| !cell.trim().is_empty()).count() > 1
 }
 
 impl Columns {
-    /// Derives the layout from the header row. Returns `None`, and records an error, if the time column or all tag columns are missing.
+    /// Derives the layout from the header row. Returns `None`, and records an error, if the time
+    /// column or all tag columns are missing.
     pub(super) fn from_header(
         row_number: usize,
         headers: &StringRecord,
         format: &SamplesFormat,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
-        let named = |index: usize| format.time.get(index).and_then(|name| find_named(headers, name));
+        let named = |index: usize| {
+            format
+                .time
+                .get(index)
+                .and_then(|name| find_named(headers, name))
+        };
         let (time, time_of_day) = if format.time.is_empty() {
             let date = find_column(headers, DATE_HEADERS);
-            (date.or_else(|| find_column(headers, TIME_HEADERS)), date.and_then(|_| find_column(headers, TIME_OF_DAY_HEADERS)))
+            (
+                date.or_else(|| find_column(headers, TIME_HEADERS)),
+                date.and_then(|_| find_column(headers, TIME_OF_DAY_HEADERS)),
+            )
         } else {
             (named(0), named(1))
         };
         let Some(time) = time.filter(|_| format.time.len() < 2 || time_of_day.is_some()) else {
-            let wanted = if format.time.is_empty() { "time".to_owned() } else { format.time.join("\" and \"") };
+            let wanted = if format.time.is_empty() {
+                "time".to_owned()
+            } else {
+                format.time.join("\" and \"")
+            };
             let message = format!("has no column \"{wanted}\" in its first rows");
             let remedy = "add a header row separated by commas, semicolons or tabs, or specify the time column by its header or its number";
-            diagnostics.error(row_number, "", InvalidValue::new(message, format!("{remedy}: {}", format.hints.time)));
+            diagnostics.error(
+                row_number,
+                "",
+                InvalidValue::new(message, format!("{remedy}: {}", format.hints.time)),
+            );
             return None;
         };
         let column = |column_name: &str| find_column(headers, &[column_name]);
@@ -122,21 +162,43 @@ impl Columns {
             (Some(tag), Some(value)) => {
                 let aggregates = ["min", "max"].into_iter().filter_map(column).collect();
                 let unit = find_column(headers, UNIT_HEADERS);
-                ValueLayout::Long { tag, value, text: column("text"), unit, quality: column("quality"), aggregates }
+                ValueLayout::Long {
+                    tag,
+                    value,
+                    text: column("text"),
+                    unit,
+                    quality: column("quality"),
+                    aggregates,
+                }
             }
-            _ => ValueLayout::Wide(tag_columns(row_number, headers, &[Some(time), time_of_day], format, diagnostics)?),
+            _ => ValueLayout::Wide(tag_columns(
+                row_number,
+                headers,
+                &[Some(time), time_of_day],
+                format,
+                diagnostics,
+            )?),
         };
         let unit_columns = match &values {
             ValueLayout::Wide(tags) => find_unit_columns(headers, &[Some(time), time_of_day], tags),
             ValueLayout::Long { .. } => vec![],
         };
-        Some(Self { time, time_of_day, values, unit_columns })
+        Some(Self {
+            time,
+            time_of_day,
+            values,
+            unit_columns,
+        })
     }
 
-    /// Returns a row's timestamp as one string. Joins the date and time-of-day columns if they are separate.
+    /// Returns a row's timestamp as one string. Joins the date and time-of-day columns if they are
+    /// separate.
     pub(super) fn time_text(&self, row: &StringRecord) -> String {
         let cell = |column: usize| row.get(column).unwrap_or("").trim();
-        self.time_of_day.map_or_else(|| cell(self.time).to_owned(), |time_of_day| format!("{} {}", cell(self.time), cell(time_of_day)))
+        self.time_of_day.map_or_else(
+            || cell(self.time).to_owned(),
+            |time_of_day| format!("{} {}", cell(self.time), cell(time_of_day)),
+        )
     }
 
     /// Returns the cells of the value columns, in order. A short row has fewer.
@@ -145,7 +207,10 @@ impl Columns {
             ValueLayout::Wide(tags) => (tags.as_slice(), None),
             ValueLayout::Long { value, .. } => (&[][..], Some(*value)),
         };
-        wide.iter().map(|(index, _)| *index).chain(long).map_while(move |index| row.get(index))
+        wide.iter()
+            .map(|(index, _)| *index)
+            .chain(long)
+            .map_while(move |index| row.get(index))
     }
 }
 
@@ -153,18 +218,33 @@ fn is_unit_header(header: &str) -> bool {
     UNIT_HEADERS.contains(&header_key(header).as_str())
 }
 
-/// Finds the unit column of each tag column. If there are several unit columns, each belongs to the column beside it.
-fn find_unit_columns(headers: &StringRecord, time_columns: &[Option<usize>], tags: &[(usize, TagPath)]) -> Vec<Option<UnitColumn>> {
+/// Finds the unit column of each tag column. If there are several unit columns, each belongs to the
+/// column beside it.
+fn find_unit_columns(
+    headers: &StringRecord,
+    time_columns: &[Option<usize>],
+    tags: &[(usize, TagPath)],
+) -> Vec<Option<UnitColumn>> {
     let (unit_indexes, value_indexes): (Vec<usize>, Vec<usize>) = (0..headers.len())
         .filter(|index| !time_columns.contains(&Some(*index)) && !headers[*index].trim().is_empty())
-        .partition(|index| is_unit_header(&headers[*index]) && tags.iter().all(|(mapped, _)| mapped != index));
+        .partition(|index| {
+            is_unit_header(&headers[*index]) && tags.iter().all(|(mapped, _)| mapped != index)
+        });
     let units_come_first = unit_indexes.first() < value_indexes.first();
     let unit_index = |column: usize| match unit_indexes[..] {
         [only] => Some(only),
-        _ => unit_indexes.iter().copied().find(|unit| if units_come_first { unit + 1 == column } else { *unit == column + 1 }),
+        _ => unit_indexes.iter().copied().find(|unit| {
+            if units_come_first {
+                unit + 1 == column
+            } else {
+                *unit == column + 1
+            }
+        }),
     };
     let is_shared = value_indexes.len() > 1;
-    tags.iter().map(|(column, _)| unit_index(*column).map(|index| UnitColumn { index, is_shared })).collect()
+    tags.iter()
+        .map(|(column, _)| unit_index(*column).map(|index| UnitColumn { index, is_shared }))
+        .collect()
 }
 
 /// Finds the columns whose headers are tag paths or are mapped to tags.
@@ -175,27 +255,54 @@ fn tag_columns(
     format: &SamplesFormat,
     diagnostics: &mut Diagnostics,
 ) -> Option<Vec<(usize, TagPath)>> {
-    let value_columns =
-        || headers.iter().enumerate().filter(|(index, header)| !time_columns.contains(&Some(*index)) && !header.trim().is_empty());
-    let names = || value_columns().map(|(_, header)| format!("{:?}", header.trim())).collect::<Vec<_>>().join(", ");
+    let value_columns = || {
+        headers.iter().enumerate().filter(|(index, header)| {
+            !time_columns.contains(&Some(*index)) && !header.trim().is_empty()
+        })
+    };
+    let names = || {
+        value_columns()
+            .map(|(_, header)| format!("{:?}", header.trim()))
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
     let mut found: Vec<(usize, TagPath)> = vec![];
     for (header, tag) in &format.columns {
         // A mapping may omit the unit in the header, as long as only one column matches.
         let unique_match = |shorten: fn(&str) -> &str| {
-            let mut matching = value_columns().filter(|(_, other)| header_matches(shorten(other), header)).map(|(index, _)| index);
+            let mut matching = value_columns()
+                .filter(|(_, other)| header_matches(shorten(other), header))
+                .map(|(index, _)| index);
             matching.next().filter(|_| matching.next().is_none())
         };
-        let named = find_named(headers, header).filter(|index| !time_columns.contains(&Some(*index)));
-        match named.or_else(|| unique_match(units::strip_suffix)).or_else(|| unique_match(short_name)) {
+        let named =
+            find_named(headers, header).filter(|index| !time_columns.contains(&Some(*index)));
+        match named
+            .or_else(|| unique_match(units::strip_suffix))
+            .or_else(|| unique_match(short_name))
+        {
             Some(index) => found.push((index, tag.clone())),
-            None => diagnostics.error(row_number, header, InvalidValue::new("is not a column of this file", format!("it has {}", names()))),
+            None => diagnostics.error(
+                row_number,
+                header,
+                InvalidValue::new(
+                    "is not a column of this file",
+                    format!("it has {}", names()),
+                ),
+            ),
         }
     }
     let mapped: BTreeSet<usize> = found.iter().map(|(index, _)| *index).collect();
-    for (index, header) in value_columns().filter(|(index, header)| !mapped.contains(index) && !is_unit_header(header)) {
+    for (index, header) in
+        value_columns().filter(|(index, header)| !mapped.contains(index) && !is_unit_header(header))
+    {
         match TagPath::parse(units::strip_suffix(header)) {
             Ok(tag) => found.push((index, tag)),
-            Err(_) => diagnostics.warning(row_number, header.trim(), InvalidValue::new("is not mapped to a tag", "the column is ignored")),
+            Err(_) => diagnostics.warning(
+                row_number,
+                header.trim(),
+                InvalidValue::new("is not mapped to a tag", "the column is ignored"),
+            ),
         }
     }
     if found.is_empty() {

@@ -13,19 +13,26 @@ pub struct ConfiguredTag<'s> {
     pub(super) spec: &'s TagSpec,
 }
 
-/// Returns a function that looks up tags in `site`. It falls back to a case-insensitive match, unless another current or former name
-/// matches too.
+/// Returns a function that looks up tags in `site`. It falls back to a case-insensitive match,
+/// unless another current or former name matches too.
 pub fn tag_lookup<'s>(site: &'s SiteSpec) -> impl Fn(&TagPath) -> Option<ConfiguredTag<'s>> {
     let by_lowercase = LazyCell::new(|| {
         let mut paths: BTreeMap<String, Option<TagPath>> = BTreeMap::new();
         for (path, _, tag) in site.tags() {
             paths.extend(tag.was.iter().map(|former| (lowercase(&former.tag), None)));
-            paths.entry(lowercase(&path)).and_modify(|unique_path| *unique_path = None).or_insert(Some(path));
+            paths
+                .entry(lowercase(&path))
+                .and_modify(|unique_path| *unique_path = None)
+                .or_insert(Some(path));
         }
         paths
     });
     move |name| {
-        let tag = if site.tag(name).is_some() { name.clone() } else { by_lowercase.get(&lowercase(name))?.clone()? };
+        let tag = if site.tag(name).is_some() {
+            name.clone()
+        } else {
+            by_lowercase.get(&lowercase(name))?.clone()?
+        };
         let (_, spec) = site.tag(&tag)?;
         Some(ConfiguredTag { tag, spec })
     }

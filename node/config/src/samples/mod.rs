@@ -5,7 +5,8 @@
 //!   tag,time,value,unit,quality             long format: one row per value
 //! ```
 //!
-//! The whole file is parsed before anything is imported. Either all rows are valid, or the invalid rows are reported.
+//! The whole file is parsed before anything is imported. Either all rows are valid, or the invalid
+//! rows are reported.
 
 mod columns;
 mod labview;
@@ -36,17 +37,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use table::Table;
 use time::{TimeError, TimeParser, has_time_digits};
 
-/// The maximum number of invalid rows to report with their reason. This many are enough to show the problem.
+/// The maximum number of invalid rows to report with their reason. This many are enough to show the
+/// problem.
 const REPORTED_ROWS_MAX: usize = 20;
-/// The maximum number of row ranges that one warning lists. This many fill a few lines of a terminal.
+/// The maximum number of row ranges that one warning lists. This many fill a few lines of a
+/// terminal.
 const LISTED_RANGES_MAX: usize = 50;
-/// An imported value stays valid for `HOLD_FACTOR` times the median sample interval, but for at least `HOLD_MS_MIN` milliseconds.
+/// An imported value stays valid for `HOLD_FACTOR` times the median sample interval, but for at
+/// least `HOLD_MS_MIN` milliseconds.
 const HOLD_MS_MIN: i64 = 3_600_000;
 const HOLD_FACTOR: i64 = 10;
 /// The column of the long format that has text values, as in the table of a database sink.
 const TEXT_COLUMN: &str = "text";
 
-/// Hints for error messages. They show how to set each import option in the interface that the caller uses.
+/// Hints for error messages. They show how to set each import option in the interface that the
+/// caller uses.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionHints {
     zone: &'static str,
@@ -77,7 +82,8 @@ impl OptionHints {
 pub struct SamplesFormat {
     /// Maps columns to tags. A column is named by its header, or by its number from 1.
     pub columns: BTreeMap<String, TagPath>,
-    /// The timestamp column, or the date and time-of-day columns. If empty, the columns are detected by name.
+    /// The timestamp column, or the date and time-of-day columns. If empty, the columns are
+    /// detected by name.
     pub time: Vec<String>,
     /// The time zone of timestamps without an offset.
     pub zone: Option<Zone>,
@@ -93,7 +99,14 @@ impl SamplesFormat {
     /// Creates a format with no options set.
     #[must_use]
     pub const fn new(hints: OptionHints) -> Self {
-        Self { columns: BTreeMap::new(), time: vec![], zone: None, dates: None, skip_invalid: false, hints }
+        Self {
+            columns: BTreeMap::new(),
+            time: vec![],
+            zone: None,
+            dates: None,
+            skip_invalid: false,
+            hints,
+        }
     }
 }
 
@@ -102,16 +115,18 @@ impl SamplesFormat {
 pub struct Samples {
     /// The samples of each tag or setpoint, sorted by time and in the tag's unit.
     pub tags: Vec<(SeriesName, SampleRun)>,
-    /// How long a value stays valid if no other follows, in milliseconds. It is ten times the longest median sample interval, and at least
-    /// an hour.
+    /// How long a value stays valid if no other follows, in milliseconds. It is ten times the
+    /// longest median sample interval, and at least an hour.
     pub hold_ms: i64,
     pub warnings: Vec<Finding>,
 }
 
-/// Parses a CSV file. `file` is the name used in messages, and `lookup` finds a tag in the site configuration.
+/// Parses a CSV file. `file` is the name used in messages, and `lookup` finds a tag in the site
+/// configuration.
 ///
 /// # Errors
-/// Returns a [`ConfigError`] that lists the invalid rows, and the columns whose unit differs from that of their tag.
+/// Returns a [`ConfigError`] that lists the invalid rows, and the columns whose unit differs from
+/// that of their tag.
 pub fn parse_samples<'s>(
     bytes: &[u8],
     file: &str,
@@ -119,19 +134,35 @@ pub fn parse_samples<'s>(
     lookup: impl Fn(&TagPath) -> Option<ConfiguredTag<'s>>,
 ) -> Result<Samples, ConfigError> {
     let mut diagnostics = Diagnostics::new(file);
-    let Some(tags) = read_series(bytes, format.clone(), &lookup, &mut diagnostics) else { return Err(diagnostics.into_error()) };
-    let hold_ms = tags.iter().map(|(_, run)| median_interval_ms(&run.rows.time_ms) * HOLD_FACTOR).max().unwrap_or(0).max(HOLD_MS_MIN);
-    Ok(Samples { tags, hold_ms, warnings: diagnostics.finish()? })
+    let Some(tags) = read_series(bytes, format.clone(), &lookup, &mut diagnostics) else {
+        return Err(diagnostics.into_error());
+    };
+    let hold_ms = tags
+        .iter()
+        .map(|(_, run)| median_interval_ms(&run.rows.time_ms) * HOLD_FACTOR)
+        .max()
+        .unwrap_or(0)
+        .max(HOLD_MS_MIN);
+    Ok(Samples {
+        tags,
+        hold_ms,
+        warnings: diagnostics.finish()?,
+    })
 }
 
-/// Returns the samples of each tag that has any. Returns `None`, and records an error, if the rows cannot be read at all.
+/// Returns the samples of each tag that has any. Returns `None`, and records an error, if the rows
+/// cannot be read at all.
 fn read_series<'t>(
     bytes: &[u8],
     mut format: SamplesFormat,
     lookup: &dyn Fn(&TagPath) -> Option<ConfiguredTag<'t>>,
     diagnostics: &mut Diagnostics,
 ) -> Option<Vec<(SeriesName, SampleRun)>> {
-    let mut times = TimeParser { zone: format.zone.clone(), dates: format.dates, hints: format.hints };
+    let mut times = TimeParser {
+        zone: format.zone.clone(),
+        dates: format.dates,
+        hints: format.hints,
+    };
     let mut text = decode_csv(bytes, diagnostics)?;
     if labview::is_measurement_file(&text) {
         text = diagnostics.record(labview::to_csv(&text, &times))?;
@@ -145,7 +176,12 @@ fn read_series<'t>(
         times,
         repeated_times: BTreeMap::new(),
         decimals: DecimalSeparator::Point,
-        headers: table.header.1.iter().map(|header| Some(header).filter(|header| !header.trim().is_empty())).collect(),
+        headers: table
+            .header
+            .1
+            .iter()
+            .map(|header| Some(header).filter(|header| !header.trim().is_empty()))
+            .collect(),
         table: &table,
         lookup,
         series: vec![],
@@ -154,49 +190,102 @@ fn read_series<'t>(
     parser.add_column_series(diagnostics);
     table.rows().for_each(|(_, row)| parser.detect_format(&row));
     if format.dates.is_none()
-        && let Some((number, row)) = table.rows().find(|(_, row)| has_time_digits(&table.columns.time_text(row)))
-        && let Some(warning) = parser.times.ambiguous_year_warning(&table.columns.time_text(&row))
+        && let Some((number, row)) = table
+            .rows()
+            .find(|(_, row)| has_time_digits(&table.columns.time_text(row)))
+        && let Some(warning) = parser
+            .times
+            .ambiguous_year_warning(&table.columns.time_text(&row))
     {
         diagnostics.warning(number, "time", warning);
     }
     parser.resolve_repeated_hours();
-    parser.add_rows(text.ends_with(['\n', '\r']), format.skip_invalid, diagnostics);
+    parser.add_rows(
+        text.ends_with(['\n', '\r']),
+        format.skip_invalid,
+        diagnostics,
+    );
     let mut replaced = BTreeSet::new();
-    let tags = parser.series.into_iter().map(|series| series.finish(&mut replaced)).filter(|(_, run)| !run.rows.is_empty()).collect();
+    let tags = parser
+        .series
+        .into_iter()
+        .map(|series| series.finish(&mut replaced))
+        .filter(|(_, run)| !run.rows.is_empty())
+        .collect();
     let replaced: Vec<usize> = replaced.into_iter().collect();
-    warn_about_rows(&replaced, "rows with the same time as a later row", "only the last value for each millisecond is kept", diagnostics);
+    warn_about_rows(
+        &replaced,
+        "rows with the same time as a later row",
+        "only the last value for each millisecond is kept",
+        diagnostics,
+    );
     Some(tags)
 }
 
 /// Returns the zone that the user has specified, or else the zone in the header of the time column.
-fn choose_zone(table: &Table<'_>, specified: Option<Zone>, diagnostics: &mut Diagnostics) -> Option<Zone> {
+fn choose_zone(
+    table: &Table<'_>,
+    specified: Option<Zone>,
+    diagnostics: &mut Diagnostics,
+) -> Option<Zone> {
     let mut rows = std::iter::once(&table.header).chain(&table.units);
-    let named = rows.find_map(|(number, row)| Some((*number, Zone::in_header(&table.columns.time_text(row))?)));
-    let Some((number, named)) = named else { return specified };
-    if specified.as_ref().is_some_and(|specified| !specified.is_same(&named)) {
-        let invalid = InvalidValue::new("the header names another time zone", "the specified zone is used; omit it to use the header's");
+    let named = rows
+        .find_map(|(number, row)| Some((*number, Zone::in_header(&table.columns.time_text(row))?)));
+    let Some((number, named)) = named else {
+        return specified;
+    };
+    if specified
+        .as_ref()
+        .is_some_and(|specified| !specified.is_same(&named))
+    {
+        let invalid = InvalidValue::new(
+            "the header names another time zone",
+            "the specified zone is used; omit it to use the header's",
+        );
         diagnostics.warning(number, "time", invalid);
     }
     specified.or(Some(named))
 }
 
 /// Records one warning that counts and lists rows. `numbers` must be in ascending order.
-fn warn_about_rows(numbers: &[usize], description: &str, remedy: &str, diagnostics: &mut Diagnostics) {
+fn warn_about_rows(
+    numbers: &[usize],
+    description: &str,
+    remedy: &str,
+    diagnostics: &mut Diagnostics,
+) {
     let Some(first) = numbers.first() else { return };
-    let mut ranges = numbers.chunk_by(|a, b| a + 1 == *b).map(|range| match range {
-        [from, .., to] => format!("{from}-{to}"),
-        _ => range[0].to_string(),
-    });
+    let mut ranges = numbers
+        .chunk_by(|a, b| a + 1 == *b)
+        .map(|range| match range {
+            [from, .., to] => format!("{from}-{to}"),
+            _ => range[0].to_string(),
+        });
     let mut listed: Vec<String> = ranges.by_ref().take(LISTED_RANGES_MAX).collect();
     listed.extend(ranges.next().map(|_| "and others".to_owned()));
-    diagnostics.warning(*first, "", InvalidValue::new(format!("{description} ({} in all): {}", numbers.len(), listed.join(", ")), remedy));
+    diagnostics.warning(
+        *first,
+        "",
+        InvalidValue::new(
+            format!(
+                "{description} ({} in all): {}",
+                numbers.len(),
+                listed.join(", ")
+            ),
+            remedy,
+        ),
+    );
 }
 
 /// Returns the median interval between consecutive samples.
 fn median_interval_ms(times: &[i64]) -> i64 {
     let mut intervals: Vec<i64> = times.windows(2).map(|pair| pair[1] - pair[0]).collect();
     let middle = intervals.len() / 2;
-    if intervals.is_empty() { 0 } else { *intervals.select_nth_unstable(middle).1 }
+    if intervals.is_empty() {
+        0
+    } else {
+        *intervals.select_nth_unstable(middle).1
+    }
 }
 
 /// An error in a row, with the column that caused it.
@@ -209,19 +298,27 @@ struct RowError {
 
 impl RowError {
     fn new(column: &str, invalid: InvalidValue) -> Self {
-        Self { column: column.to_owned(), invalid, affects_all_rows: false }
+        Self {
+            column: column.to_owned(),
+            invalid,
+            affects_all_rows: false,
+        }
     }
 
     /// Creates the error for a wrong unit, which rejects the file even if invalid rows are skipped.
     fn unit(invalid: InvalidValue) -> Self {
-        Self { affects_all_rows: true, ..Self::new("unit", invalid) }
+        Self {
+            affects_all_rows: true,
+            ..Self::new("unit", invalid)
+        }
     }
 }
 
 /// The state of parsing one CSV file.
 struct SampleParser<'s, 't> {
     times: TimeParser,
-    /// The Unix milliseconds of the rows in an hour that occurs twice, by their index among the data rows.
+    /// The Unix milliseconds of the rows in an hour that occurs twice, by their index among the
+    /// data rows.
     repeated_times: BTreeMap<usize, i64>,
     decimals: DecimalSeparator,
     headers: Vec<Option<&'s str>>,
@@ -236,18 +333,37 @@ struct SampleParser<'s, 't> {
 type RowValue<'r> = (usize, &'r str, &'r str, Option<u8>);
 
 impl SampleParser<'_, '_> {
-    /// Creates a series for each tag column. The unit comes from the units row, or else from the header.
+    /// Creates a series for each tag column. The unit comes from the units row, or else from the
+    /// header.
     fn add_column_series(&mut self, diagnostics: &mut Diagnostics) {
-        let Table { header: (number, headers), units: units_row, columns, .. } = self.table;
-        let ValueLayout::Wide(tags) = &columns.values else { return };
+        let Table {
+            header: (number, headers),
+            units: units_row,
+            columns,
+            ..
+        } = self.table;
+        let ValueLayout::Wide(tags) = &columns.values else {
+            return;
+        };
         for (index, tag) in tags {
             let header = headers.get(*index).unwrap_or("");
-            let tag_unit = (self.lookup)(tag).map(|configured| configured.spec.unit.clone()).unwrap_or_default();
-            let from_units_row = units_row.as_ref().and_then(|(number, row)| Some((*number, units::in_cell(row.get(*index)?))));
+            let tag_unit = (self.lookup)(tag)
+                .map(|configured| configured.spec.unit.clone())
+                .unwrap_or_default();
+            let from_units_row = units_row
+                .as_ref()
+                .and_then(|(number, row)| Some((*number, units::in_cell(row.get(*index)?))));
             let from_units_row = from_units_row.filter(|(_, unit)| !unit.is_empty());
-            let in_header = || units::in_header(header).or_else(|| units::among_words(header, &tag_unit)).unwrap_or("");
+            let in_header = || {
+                units::in_header(header)
+                    .or_else(|| units::among_words(header, &tag_unit))
+                    .unwrap_or("")
+            };
             let (number, mut unit) = from_units_row.unwrap_or_else(|| (*number, in_header()));
-            if from_units_row.is_none() && !tag_unit.is_empty() && units::may_name_channel(header, unit, &tag_unit) {
+            if from_units_row.is_none()
+                && !tag_unit.is_empty()
+                && units::may_name_channel(header, unit, &tag_unit)
+            {
                 if let Err(invalid) = units::check(unit, tag, &tag_unit) {
                     let message = format!("if {unit} is its unit, it {}", invalid.message);
                     diagnostics.warning(number, header.trim(), InvalidValue { message, ..invalid });
@@ -259,22 +375,32 @@ impl SampleParser<'_, '_> {
             }
         }
         let mut seen = BTreeSet::new();
-        for series in self.series.iter().filter(|series| !seen.insert(&series.name)) {
-            diagnostics.error(*number, series.name.tag.as_str(), InvalidValue::new("has two columns", "remove one of them"));
+        for series in self
+            .series
+            .iter()
+            .filter(|series| !seen.insert(&series.name))
+        {
+            diagnostics.error(
+                *number,
+                series.name.tag.as_str(),
+                InvalidValue::new("has two columns", "remove one of them"),
+            );
         }
     }
 
     /// Uses a row to detect the file's date order and decimal separator.
     fn detect_format(&mut self, row: &StringRecord) {
         if self.times.dates.is_none() {
-            self.times.detect_date_order(&self.table.columns.time_text(row));
+            self.times
+                .detect_date_order(&self.table.columns.time_text(row));
         }
         if self.decimals == DecimalSeparator::Point {
             self.decimals = DecimalSeparator::detect(self.table.columns.value_cells(row));
         }
     }
 
-    /// Finds the times of the rows in an hour that occurs twice. In the long format, each tag has its own order of rows.
+    /// Finds the times of the rows in an hour that occurs twice. In the long format, each tag has
+    /// its own order of rows.
     fn resolve_repeated_hours(&mut self) {
         if self.times.zone.as_ref().is_none_or(Zone::is_fixed) {
             return;
@@ -287,20 +413,32 @@ impl SampleParser<'_, '_> {
                 ValueLayout::Long { tag, .. } => row.get(*tag).unwrap_or("").trim(),
             };
             if let Ok(time) = self.times.read(&columns.time_text(&row)) {
-                sequences.entry(tag.to_owned()).or_default().push((index, time));
+                sequences
+                    .entry(tag.to_owned())
+                    .or_default()
+                    .push((index, time));
             }
         }
-        self.repeated_times = sequences.into_values().flat_map(repeated_hour::resolve).collect();
+        self.repeated_times = sequences
+            .into_values()
+            .flat_map(repeated_hour::resolve)
+            .collect();
     }
 
     /// Adds all data rows, and records the invalid ones.
-    fn add_rows(&mut self, ends_with_line_break: bool, skip_invalid: bool, diagnostics: &mut Diagnostics) {
+    fn add_rows(
+        &mut self,
+        ends_with_line_break: bool,
+        skip_invalid: bool,
+        diagnostics: &mut Diagnostics,
+    ) {
         let table = self.table;
         let mut rows = table.rows().enumerate().peekable();
         let mut invalid_rows: Vec<usize> = vec![];
         let mut below_repeated_header = None;
         while let Some((index, (number, row))) = rows.next() {
-            // A logger may have been switched off in the middle of the last line, which could then end in a partial number.
+            // A logger may have been switched off in the middle of the last line, which could then
+            // end in a partial number.
             let is_unterminated = rows.peek().is_none() && !ends_with_line_break;
             let is_truncated = is_unterminated && row.len() < self.headers.len();
             let added = if is_truncated {
@@ -308,14 +446,30 @@ impl SampleParser<'_, '_> {
             } else {
                 self.add_row(index, number, &row)
             };
-            let Err(RowError { column, invalid, affects_all_rows }) = added else {
+            let Err(RowError {
+                column,
+                invalid,
+                affects_all_rows,
+            }) = added
+            else {
                 if is_unterminated {
-                    let message = format!("the last line has no line break and may be truncated: {:?}", row.iter().collect::<Vec<_>>());
-                    diagnostics.warning(number, "", InvalidValue::new(message, "the row is imported; remove it if it is incomplete"));
+                    let message = format!(
+                        "the last line has no line break and may be truncated: {:?}",
+                        row.iter().collect::<Vec<_>>()
+                    );
+                    diagnostics.warning(
+                        number,
+                        "",
+                        InvalidValue::new(
+                            message,
+                            "the row is imported; remove it if it is incomplete",
+                        ),
+                    );
                 }
                 continue;
             };
-            // Skipping a different header would give the rows below it the columns, units and zone of the first header.
+            // Skipping a different header would give the rows below it the columns, units and zone
+            // of the first header.
             let is_header = table.is_repeated_header(&row);
             let differs = if is_header {
                 table.is_other_header(&row)
@@ -327,7 +481,10 @@ impl SampleParser<'_, '_> {
                 diagnostics.error(
                     number,
                     "",
-                    InvalidValue::new("differs from the first header in its columns, units or time zone", remedy),
+                    InvalidValue::new(
+                        "differs from the first header in its columns, units or time zone",
+                        remedy,
+                    ),
                 );
                 return;
             }
@@ -339,15 +496,29 @@ impl SampleParser<'_, '_> {
                     return;
                 }
             } else if invalid_rows.len() <= REPORTED_ROWS_MAX {
-                diagnostics.warning(number, &column, InvalidValue { remedy: "the row is skipped".to_owned(), ..invalid });
+                diagnostics.warning(
+                    number,
+                    &column,
+                    InvalidValue {
+                        remedy: "the row is skipped".to_owned(),
+                        ..invalid
+                    },
+                );
             }
         }
         if invalid_rows.is_empty() && self.series.iter().all(Series::is_empty) {
-            let invalid =
-                InvalidValue::new("no row has a value, so nothing is imported from this file", "check which columns have the values");
+            let invalid = InvalidValue::new(
+                "no row has a value, so nothing is imported from this file",
+                "check which columns have the values",
+            );
             diagnostics.warning(table.header.0, "", invalid);
         }
-        warn_about_rows(invalid_rows.get(REPORTED_ROWS_MAX..).unwrap_or_default(), "more invalid rows", "they are skipped", diagnostics);
+        warn_about_rows(
+            invalid_rows.get(REPORTED_ROWS_MAX..).unwrap_or_default(),
+            "more invalid rows",
+            "they are skipped",
+            diagnostics,
+        );
     }
 
     /// Parses a row and adds its values to their series. An invalid row adds nothing.
@@ -356,7 +527,10 @@ impl SampleParser<'_, '_> {
             let message = format!("has {stray:?} in a column without a header");
             return Err(RowError::new(
                 "",
-                InvalidValue::new(message, "quote text that contains commas, and write numbers with a decimal point"),
+                InvalidValue::new(
+                    message,
+                    "quote text that contains commas, and write numbers with a decimal point",
+                ),
             ));
         }
         let mut parsed: Vec<(usize, StoredValue)> = vec![];
@@ -371,9 +545,18 @@ impl SampleParser<'_, '_> {
         }
         let time_ms = self.time_ms(index, row)?;
         for (series, _) in &parsed {
-            if let Some(column) = self.table.columns.unit_columns.get(*series).copied().flatten() {
+            if let Some(column) = self
+                .table
+                .columns
+                .unit_columns
+                .get(*series)
+                .copied()
+                .flatten()
+            {
                 let unit = units::in_cell(row.get(column.index).unwrap_or(""));
-                self.series[*series].check_row_unit(unit, column.is_shared).map_err(RowError::unit)?;
+                self.series[*series]
+                    .check_row_unit(unit, column.is_shared)
+                    .map_err(RowError::unit)?;
             }
         }
         for (series, value) in parsed {
@@ -385,7 +568,13 @@ impl SampleParser<'_, '_> {
     /// Returns the time of the data row with this index, in Unix milliseconds.
     fn time_ms(&self, index: usize, row: &StringRecord) -> Result<i64, RowError> {
         let text = self.table.columns.time_text(row);
-        let time_error = |TimeError { invalid, affects_all_rows }| RowError { affects_all_rows, ..RowError::new("time", invalid) };
+        let time_error = |TimeError {
+                              invalid,
+                              affects_all_rows,
+                          }| RowError {
+            affects_all_rows,
+            ..RowError::new("time", invalid)
+        };
         let time = self.times.read(&text).map_err(time_error)?;
         if time.repeat_ms == 0 {
             return Ok(time.first_ms);
@@ -401,13 +590,31 @@ impl SampleParser<'_, '_> {
         let cell = |column: usize| row.get(column).unwrap_or("");
         let table = self.table;
         match &table.columns.values {
-            ValueLayout::Wide(_) => Ok(table.columns.value_cells(row).enumerate().map(|(index, cell)| (index, "", cell, None)).collect()),
-            ValueLayout::Long { tag, value, text, unit, quality, aggregates } => {
-                if aggregates.iter().any(|column| !cell(*column).trim().is_empty()) {
+            ValueLayout::Wide(_) => Ok(table
+                .columns
+                .value_cells(row)
+                .enumerate()
+                .map(|(index, cell)| (index, "", cell, None))
+                .collect()),
+            ValueLayout::Long {
+                tag,
+                value,
+                text,
+                unit,
+                quality,
+                aggregates,
+            } => {
+                if aggregates
+                    .iter()
+                    .any(|column| !cell(*column).trim().is_empty())
+                {
                     let message = "is the mean of an interval, not a sample";
                     return Err(RowError::new(
                         "value",
-                        InvalidValue::new(message, "export every sample: without --points, or with points=0"),
+                        InvalidValue::new(
+                            message,
+                            "export every sample: without --points, or with points=0",
+                        ),
                     ));
                 }
                 let name = cell(*tag).trim();
@@ -417,32 +624,59 @@ impl SampleParser<'_, '_> {
                     Some(index) => *index,
                     None => {
                         let invalid = |reason| {
-                            RowError::new("tag", InvalidValue::new(format!("{name:?}: {reason}"), "write it like cryo/chiller-1/flow"))
+                            RowError::new(
+                                "tag",
+                                InvalidValue::new(
+                                    format!("{name:?}: {reason}"),
+                                    "write it like cryo/chiller-1/flow",
+                                ),
+                            )
                         };
-                        self.add_series(SeriesName::parse(name).map_err(invalid)?, &unescape(unit)).map_err(RowError::unit)?;
+                        self.add_series(SeriesName::parse(name).map_err(invalid)?, &unescape(unit))
+                            .map_err(RowError::unit)?;
                         self.series_indexes.insert(key, self.series.len() - 1);
                         self.series.len() - 1
                     }
                 };
-                let quality = quality.map(|column| cell(column).trim()).filter(|keyword| !keyword.is_empty());
+                let quality = quality
+                    .map(|column| cell(column).trim())
+                    .filter(|keyword| !keyword.is_empty());
                 let invalid = |keyword: &str| {
-                    RowError::new("quality", InvalidValue::new(format!("unknown quality {keyword:?}"), "write it like good or bad:timeout"))
+                    RowError::new(
+                        "quality",
+                        InvalidValue::new(
+                            format!("unknown quality {keyword:?}"),
+                            "write it like good or bad:timeout",
+                        ),
+                    )
                 };
-                let quality = quality.map(|keyword| quality_code(keyword).ok_or_else(|| invalid(keyword))).transpose()?;
+                let quality = quality
+                    .map(|keyword| quality_code(keyword).ok_or_else(|| invalid(keyword)))
+                    .transpose()?;
                 let text = text.filter(|_| cell(*value).trim().is_empty());
-                let (header, column) = text.map_or(("value", *value), |column| (TEXT_COLUMN, column));
+                let (header, column) =
+                    text.map_or(("value", *value), |column| (TEXT_COLUMN, column));
                 Ok(vec![(index, header, cell(column), quality)])
             }
         }
     }
 
-    /// Creates a series for a tag, and checks the file's unit against the tag's. `unit` is empty if the file has none.
-    fn add_series(&mut self, SeriesName { tag, is_setpoint }: SeriesName, unit: &str) -> Result<(), InvalidValue> {
+    /// Creates a series for a tag, and checks the file's unit against the tag's. `unit` is empty if
+    /// the file has none.
+    fn add_series(
+        &mut self,
+        SeriesName { tag, is_setpoint }: SeriesName,
+        unit: &str,
+    ) -> Result<(), InvalidValue> {
         let configured = (self.lookup)(&tag);
         let spec = configured.as_ref().map(|configured| configured.spec);
         let tag = configured.map_or(tag, |configured| configured.tag);
         let checked = spec.map_or(Ok(()), |spec| units::check(unit, &tag, &spec.unit));
-        self.series.push(Series::new(SeriesName { tag, is_setpoint }, spec, spec.map_or(unit, |spec| spec.unit.as_str())));
+        self.series.push(Series::new(
+            SeriesName { tag, is_setpoint },
+            spec,
+            spec.map_or(unit, |spec| spec.unit.as_str()),
+        ));
         checked
     }
 }

@@ -30,32 +30,74 @@ pub(super) struct Table<'t> {
 
 impl<'t> Table<'t> {
     /// Detects the layout. Returns `None`, and records an error, if the file has no usable columns.
-    pub(super) fn detect(text: &'t str, format: &SamplesFormat, diagnostics: &mut Diagnostics) -> Option<Self> {
-        let time_indexes: Vec<usize> = format.time.iter().map(|name| columns::index_of(name)).collect::<Option<_>>().unwrap_or_default();
-        let time_names: &[String] = if time_indexes.is_empty() { &format.time } else { &[] };
-        let mut grid = diagnostics.record(Grid::detect(text, |row| columns::is_header(row, time_names)))?;
-        let first_row = |grid: &Grid<'_>| grid.rows().next().unwrap_or_else(|| (1, StringRecord::new()));
+    pub(super) fn detect(
+        text: &'t str,
+        format: &SamplesFormat,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let time_indexes: Vec<usize> = format
+            .time
+            .iter()
+            .map(|name| columns::index_of(name))
+            .collect::<Option<_>>()
+            .unwrap_or_default();
+        let time_names: &[String] = if time_indexes.is_empty() {
+            &format.time
+        } else {
+            &[]
+        };
+        let mut grid = diagnostics.record(Grid::detect(text, |row| {
+            columns::is_header(row, time_names)
+        }))?;
+        let first_row = |grid: &Grid<'_>| {
+            grid.rows()
+                .next()
+                .unwrap_or_else(|| (1, StringRecord::new()))
+        };
         let mut header = first_row(&grid);
         let mut header_rows = 1;
         if !time_indexes.is_empty() && !columns::is_header(&header.1, time_names) {
-            // No header was recognized, so find the first data row. Rows of the same width above it are a header and its units.
-            let time = |row: &StringRecord| time_indexes.iter().filter_map(|index| row.get(*index)).collect::<Vec<_>>().join(" ");
-            grid = diagnostics.record(Grid::detect(text, |row| row.len() > 1 && TimeParser::is_time(&time(row))))?;
+            // No header was recognized, so find the first data row. Rows of the same width above it
+            // are a header and its units.
+            let time = |row: &StringRecord| {
+                time_indexes
+                    .iter()
+                    .filter_map(|index| row.get(*index))
+                    .collect::<Vec<_>>()
+                    .join(" ")
+            };
+            grid = diagnostics.record(Grid::detect(text, |row| {
+                row.len() > 1 && TimeParser::is_time(&time(row))
+            }))?;
             let width = first_row(&grid).1.len();
-            grid.extend_upwards(|row| row.len() >= width && row.iter().skip(1).any(|cell| !cell.trim().is_empty()));
+            grid.extend_upwards(|row| {
+                row.len() >= width && row.iter().skip(1).any(|cell| !cell.trim().is_empty())
+            });
             header = first_row(&grid);
             if has_time_digits(&time(&header.1)) {
-                header.1 = (1..=header.1.len()).map(|column| column.to_string()).collect();
+                header.1 = (1..=header.1.len())
+                    .map(|column| column.to_string())
+                    .collect();
                 header_rows = 0;
             }
         }
         let columns = Columns::from_header(header.0, &header.1, format, diagnostics)?;
-        let mut table = Self { grid, header, units: None, columns, header_rows };
+        let mut table = Self {
+            grid,
+            header,
+            units: None,
+            columns,
+            header_rows,
+        };
         let below_header = table.rows().next().filter(|_| header_rows > 0);
         let is_toa5 = text.trim_start_matches('"').starts_with("TOA5");
         table.units = below_header.filter(|(_, row)| table.is_units_row(row, is_toa5));
         table.header_rows += usize::from(table.units.is_some());
-        let has_processing_row = is_toa5 && table.rows().next().is_some_and(|(_, row)| !has_time_digits(&table.columns.time_text(&row)));
+        let has_processing_row = is_toa5
+            && table
+                .rows()
+                .next()
+                .is_some_and(|(_, row)| !has_time_digits(&table.columns.time_text(&row)));
         table.header_rows += usize::from(has_processing_row);
         Some(table)
     }
@@ -66,14 +108,19 @@ impl<'t> Table<'t> {
 
     /// Returns the data rows that are not empty.
     pub(super) fn rows(&self) -> impl Iterator<Item = NumberedRow> {
-        self.grid.rows().filter(|(_, row)| row.iter().any(|cell| !cell.trim().is_empty())).skip(self.header_rows)
+        self.grid
+            .rows()
+            .filter(|(_, row)| row.iter().any(|cell| !cell.trim().is_empty()))
+            .skip(self.header_rows)
     }
 
-    /// Checks whether a row among the data is a header, as in a file that was joined from several files.
+    /// Checks whether a row among the data is a header, as in a file that was joined from several
+    /// files.
     pub(super) fn is_repeated_header(&self, row: &StringRecord) -> bool {
         let time = self.columns.time_text(row);
         let key = columns::header_key(time.trim_start_matches(BYTE_ORDER_MARK));
-        let has_same_time_header = !key.is_empty() && key == columns::header_key(&self.columns.time_text(&self.header.1));
+        let has_same_time_header =
+            !key.is_empty() && key == columns::header_key(&self.columns.time_text(&self.header.1));
         (has_same_time_header || columns::is_header(row, &[])) && !TimeParser::is_time(&time)
     }
 
@@ -82,24 +129,39 @@ impl<'t> Table<'t> {
         !have_same_cells(row, &self.header.1)
     }
 
-    /// Checks whether the row below a repeated header has units that differ from those below the first header.
+    /// Checks whether the row below a repeated header has units that differ from those below the
+    /// first header.
     pub(super) fn is_other_units_row(&self, row: &StringRecord) -> bool {
-        self.is_units_row(row, false) && self.units.as_ref().is_none_or(|(_, first)| !have_same_cells(row, first))
+        self.is_units_row(row, false)
+            && self
+                .units
+                .as_ref()
+                .is_none_or(|(_, first)| !have_same_cells(row, first))
     }
 
-    /// Checks whether the row below the header has units, and is not a data row with an invalid time.
+    /// Checks whether the row below the header has units, and is not a data row with an invalid
+    /// time.
     fn is_units_row(&self, row: &StringRecord, is_toa5: bool) -> bool {
         if has_time_digits(&self.columns.time_text(row)) {
             return false;
         }
-        let has_number = self.columns.value_cells(row).any(|cell| number(cell.trim(), DecimalSeparator::Comma).is_ok());
-        let has_unit = self.columns.value_cells(row).any(|cell| units::is_known(units::in_cell(cell)));
+        let has_number = self
+            .columns
+            .value_cells(row)
+            .any(|cell| number(cell.trim(), DecimalSeparator::Comma).is_ok());
+        let has_unit = self
+            .columns
+            .value_cells(row)
+            .any(|cell| units::is_known(units::in_cell(cell)));
         is_toa5 || has_unit || !has_number
     }
 }
 
-/// Compares two rows. Ignores the byte order mark of an appended file, and the quotes that remain in the cell after it.
+/// Compares two rows. Ignores the byte order mark of an appended file, and the quotes that remain
+/// in the cell after it.
 fn have_same_cells(a: &StringRecord, b: &StringRecord) -> bool {
     const IGNORED: [char; 3] = [BYTE_ORDER_MARK, '"', ' '];
-    a.iter().map(|cell| cell.trim_matches(IGNORED)).eq(b.iter().map(|cell| cell.trim_matches(IGNORED)))
+    a.iter()
+        .map(|cell| cell.trim_matches(IGNORED))
+        .eq(b.iter().map(|cell| cell.trim_matches(IGNORED)))
 }

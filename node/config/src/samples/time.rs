@@ -17,11 +17,23 @@ use std::str::FromStr;
 
 /// The seconds between 1904, the epoch of LabVIEW and classic Mac OS, and 1970.
 const SINCE_1904_S: f64 = 2_082_844_800.0;
-/// Second counts from this value up are taken to use the 1904 epoch. As Unix time, they would be in 2077 or later.
+/// Second counts from this value up are taken to use the 1904 epoch. As Unix time, they would be in
+/// 2077 or later.
 const SINCE_1904_MIN_S: f64 = 3.4e9;
-/// Descriptions of a time format that may follow `UTC` in a header, in lower case and without spaces. Their digits are not an offset.
-const FORMAT_NAMES: [&str; 7] = ["iso8601", "iso-8601", "iso_8601", "rfc3339", "1970-01-01", "1970", "24h"];
-const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+/// Descriptions of a time format that may follow `UTC` in a header, in lower case and without
+/// spaces. Their digits are not an offset.
+const FORMAT_NAMES: [&str; 7] = [
+    "iso8601",
+    "iso-8601",
+    "iso_8601",
+    "rfc3339",
+    "1970-01-01",
+    "1970",
+    "24h",
+];
+const MONTHS: [&str; 12] = [
+    "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
+];
 
 /// The time zone for timestamps without an offset: `Europe/Berlin`, `+01:00` or `UTC`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,21 +42,40 @@ pub struct Zone(pub TimeZone);
 impl Zone {
     pub(super) const UTC: Self = Self(TimeZone::UTC);
 
-    /// Finds the zone in a header such as `Date Time, GMT-07:00`, `Time (UTC)`, `Time (+02:00)` or `Time [Europe/Berlin]`.
+    /// Finds the zone in a header such as `Date Time, GMT-07:00`, `Time (UTC)`, `Time (+02:00)` or
+    /// `Time [Europe/Berlin]`.
     pub(super) fn in_header(header: &str) -> Option<Self> {
         let header = header.replace([UNICODE_MINUS, '\u{2013}'], "-");
         // The name `Etc/GMT+5` means five hours behind UTC, so it must not be read as an offset.
-        let Some((_, rest)) = split_at_utc(&header).filter(|(before, _)| !before.ends_with("Etc/")) else {
-            let parts = header.split(['(', ')', '[', ']', ',']).skip(1).map(str::trim);
-            return parts.filter(|part| part.starts_with(['+', '-']) || part.contains('/')).find_map(|part| part.parse().ok());
+        let Some((_, rest)) = split_at_utc(&header).filter(|(before, _)| !before.ends_with("Etc/"))
+        else {
+            let parts = header
+                .split(['(', ')', '[', ']', ','])
+                .skip(1)
+                .map(str::trim);
+            return parts
+                .filter(|part| part.starts_with(['+', '-']) || part.contains('/'))
+                .find_map(|part| part.parse().ok());
         };
-        let rest = FORMAT_NAMES.iter().fold(rest.to_ascii_lowercase().replace(' ', ""), |rest, name| rest.replace(*name, ""));
-        if rest.strip_prefix(['+', '-']).is_some_and(|offset| offset.starts_with(|c: char| c.is_ascii_digit())) {
-            let end = rest.find(|c: char| !c.is_ascii_digit() && !"+-:.".contains(c)).unwrap_or(rest.len());
+        let rest = FORMAT_NAMES
+            .iter()
+            .fold(rest.to_ascii_lowercase().replace(' ', ""), |rest, name| {
+                rest.replace(*name, "")
+            });
+        if rest
+            .strip_prefix(['+', '-'])
+            .is_some_and(|offset| offset.starts_with(|c: char| c.is_ascii_digit()))
+        {
+            let end = rest
+                .find(|c: char| !c.is_ascii_digit() && !"+-:.".contains(c))
+                .unwrap_or(rest.len());
             return offset(&rest[..end]).map(TimeZone::fixed).map(Self);
         }
-        // Windows calls British time "GMT Standard Time" and "GMT Daylight Time". An offset in any other form is not guessed.
-        let is_other_zone = rest.starts_with("standard") || rest.starts_with("daylight") || rest.contains(|c: char| c.is_ascii_digit());
+        // Windows calls British time "GMT Standard Time" and "GMT Daylight Time". An offset in any
+        // other form is not guessed.
+        let is_other_zone = rest.starts_with("standard")
+            || rest.starts_with("daylight")
+            || rest.contains(|c: char| c.is_ascii_digit());
         (!is_other_zone && !rest.starts_with('+')).then_some(Self::UTC)
     }
 
@@ -55,7 +86,8 @@ impl Zone {
 
     /// Checks whether two zones are equal, or have the same fixed offset.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        self == other || (self.is_fixed() && self.0.to_fixed_offset().ok() == other.0.to_fixed_offset().ok())
+        self == other
+            || (self.is_fixed() && self.0.to_fixed_offset().ok() == other.0.to_fixed_offset().ok())
     }
 }
 
@@ -66,9 +98,12 @@ fn split_at_utc(text: &str) -> Option<(&str, &str)> {
     Some((&text[..index], &text[index + "utc".len()..]))
 }
 
-/// Checks whether a cell of the time column has digits outside a zone such as `UTC-07:00`. A header or a unit has none.
+/// Checks whether a cell of the time column has digits outside a zone such as `UTC-07:00`. A header
+/// or a unit has none.
 pub(super) fn has_time_digits(cell: &str) -> bool {
-    split_at_utc(cell).map_or(cell, |(before, _)| before).contains(|c: char| c.is_ascii_digit())
+    split_at_utc(cell)
+        .map_or(cell, |(before, _)| before)
+        .contains(|c: char| c.is_ascii_digit())
 }
 
 /// The instant that a timestamp means, or both instants if its local time occurs twice.
@@ -89,7 +124,9 @@ impl FromStr for Zone {
         }
         let named = || TimeZone::get(text).ok();
         let zone = offset(text).map(TimeZone::fixed).or_else(named);
-        zone.map(Self).ok_or_else(|| format!("{text:?} is not a known time zone; write it like Europe/Berlin, +01:00 or UTC"))
+        zone.map(Self).ok_or_else(|| {
+            format!("{text:?} is not a known time zone; write it like Europe/Berlin, +01:00 or UTC")
+        })
     }
 }
 
@@ -114,7 +151,10 @@ pub(super) struct TimeError {
 
 impl From<InvalidValue> for TimeError {
     fn from(invalid: InvalidValue) -> Self {
-        Self { invalid, affects_all_rows: false }
+        Self {
+            invalid,
+            affects_all_rows: false,
+        }
     }
 }
 
@@ -131,15 +171,32 @@ pub(super) struct TimeParser {
 impl TimeParser {
     /// Checks whether a text is a timestamp in any zone and date order.
     pub(super) fn is_time(text: &str) -> bool {
-        [DayMonthOrder::DayFirst, DayMonthOrder::MonthFirst, DayMonthOrder::YearFirst]
-            .into_iter()
-            .any(|order| Self { zone: Some(Zone::UTC), dates: Some(order), hints: OptionHints::COMMAND_LINE }.read(text).is_ok())
+        [
+            DayMonthOrder::DayFirst,
+            DayMonthOrder::MonthFirst,
+            DayMonthOrder::YearFirst,
+        ]
+        .into_iter()
+        .any(|order| {
+            Self {
+                zone: Some(Zone::UTC),
+                dates: Some(order),
+                hints: OptionHints::COMMAND_LINE,
+            }
+            .read(text)
+            .is_ok()
+        })
     }
 
     /// Detects the date order from a timestamp, if the timestamp is unambiguous.
     pub(super) fn detect_date_order(&mut self, text: &str) {
         if self.dates.is_none() && text.contains(['/', '-']) {
-            let numbers: Vec<u32> = split_date_time(text).0.split(['/', '-']).take(2).filter_map(|part| part.trim().parse().ok()).collect();
+            let numbers: Vec<u32> = split_date_time(text)
+                .0
+                .split(['/', '-'])
+                .take(2)
+                .filter_map(|part| part.trim().parse().ok())
+                .collect();
             self.dates = match numbers[..] {
                 [13..=31, 1..=12] => Some(DayMonthOrder::DayFirst),
                 [1..=12, 13..=31] => Some(DayMonthOrder::MonthFirst),
@@ -148,39 +205,68 @@ impl TimeParser {
         }
     }
 
-    /// Returns a warning if a timestamp is read with a two-digit year at its end, but would also be valid with the year first.
+    /// Returns a warning if a timestamp is read with a two-digit year at its end, but would also be
+    /// valid with the year first.
     pub(super) fn ambiguous_year_warning(&self, text: &str) -> Option<InvalidValue> {
         let text = split_offset(text.trim()).0;
-        let has_short_fields = split_date_time(text).0.split(|c: char| !c.is_ascii_digit()).all(|digits| digits.len() <= 2);
+        let has_short_fields = split_date_time(text)
+            .0
+            .split(|c: char| !c.is_ascii_digit())
+            .all(|digits| digits.len() <= 2);
         if !has_short_fields || text.starts_with(char::is_alphabetic) {
             return None;
         }
-        let year_first = Self { zone: None, dates: Some(DayMonthOrder::YearFirst), hints: self.hints };
-        let (used, other) = (self.civil(text).ok()??.date(), year_first.civil(text).ok()??.date());
+        let year_first = Self {
+            zone: None,
+            dates: Some(DayMonthOrder::YearFirst),
+            hints: self.hints,
+        };
+        let (used, other) = (
+            self.civil(text).ok()??.date(),
+            year_first.civil(text).ok()??.date(),
+        );
         let message = format!("{text:?} is read as {used}, but is {other} if the year comes first");
-        Some(InvalidValue::new(message, format!("specify the date order: {}", self.hints.dates)))
+        Some(InvalidValue::new(
+            message,
+            format!("specify the date order: {}", self.hints.dates),
+        ))
     }
 
     /// Parses a timestamp.
     pub(super) fn read(&self, text: &str) -> Result<RowTime, TimeError> {
         let text = text.trim();
-        let number = text.replace(',', ".").parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 20_000.0);
+        let number = text
+            .replace(',', ".")
+            .parse::<f64>()
+            .ok()
+            .filter(|number| number.is_finite() && *number >= 20_000.0);
         if let Some(ms) = number.and_then(to_unix_ms) {
-            return Ok(RowTime { first_ms: ms, repeat_ms: 0 });
+            return Ok(RowTime {
+                first_ms: ms,
+                repeat_ms: 0,
+            });
         }
         let (text, offset) = split_offset(text);
         let civil = match number.filter(|days| *days < 100_000.0) {
             Some(days) => from_serial_date(days),
             None => self.civil(text)?,
         };
-        let civil = civil.ok_or_else(|| InvalidValue::new(format!("{text:?} is not a valid time"), "write it like 2025-12-31 23:59:59"))?;
+        let civil = civil.ok_or_else(|| {
+            InvalidValue::new(
+                format!("{text:?} is not a valid time"),
+                "write it like 2025-12-31 23:59:59",
+            )
+        })?;
         let zone = match (offset, &self.zone) {
             (Some(offset), _) => TimeZone::fixed(offset),
             (None, Some(Zone(zone))) => zone.clone(),
             (None, None) => {
                 let message = format!("{text:?} has no time zone");
                 return Err(TimeError {
-                    invalid: InvalidValue::new(message, format!("specify the zone: {}", self.hints.zone)),
+                    invalid: InvalidValue::new(
+                        message,
+                        format!("specify the zone: {}", self.hints.zone),
+                    ),
                     affects_all_rows: true,
                 });
             }
@@ -188,60 +274,109 @@ impl TimeParser {
         let times = zone.to_ambiguous_timestamp(civil);
         let repeat_ms = match times.offset() {
             AmbiguousOffset::Unambiguous { .. } => 0,
-            AmbiguousOffset::Fold { before, after } => i64::from(before.seconds() - after.seconds()) * 1_000,
+            AmbiguousOffset::Fold { before, after } => {
+                i64::from(before.seconds() - after.seconds()) * 1_000
+            }
             AmbiguousOffset::Gap { .. } => {
-                let message = format!("{text:?} does not exist in this time zone, because the clocks were set forward");
+                let message = format!(
+                    "{text:?} does not exist in this time zone, because the clocks were set forward"
+                );
                 let remedy = "if the logger ignores daylight saving time, specify its fixed UTC offset as the zone, like +01:00";
                 return Err(InvalidValue::new(message, remedy).into());
             }
         };
-        let first = times.earlier().map_err(|error| InvalidValue::new(format!("{text:?}: {error}"), "correct it"))?;
-        Ok(RowTime { first_ms: first.as_millisecond(), repeat_ms })
+        let first = times
+            .earlier()
+            .map_err(|error| InvalidValue::new(format!("{text:?}: {error}"), "correct it"))?;
+        Ok(RowTime {
+            first_ms: first.as_millisecond(),
+            repeat_ms,
+        })
     }
 
-    /// Parses a date and time without a zone. Returns `None` if the text is not a valid date and time.
+    /// Parses a date and time without a zone. Returns `None` if the text is not a valid date and
+    /// time.
     fn civil(&self, text: &str) -> Result<Option<DateTime>, TimeError> {
         let (day, clock) = split_date_time(text);
         let has_dots = day.contains('.');
-        let parts: Vec<&str> = day.split(['-', '/', '.', ' ', ',']).filter(|part| !part.is_empty()).collect();
+        let parts: Vec<&str> = day
+            .split(['-', '/', '.', ' ', ','])
+            .filter(|part| !part.is_empty())
+            .collect();
         let integer = |part: &str| part.parse::<i16>().ok();
         let year = |part: &str| match part.len() {
             4 => integer(part),
             // Digital logs do not date from before 1970.
-            2 => integer(part).map(|year| if year < 70 { 2_000 + year } else { 1_900 + year }),
+            2 => integer(part).map(|year| {
+                if year < 70 {
+                    2_000 + year
+                } else {
+                    1_900 + year
+                }
+            }),
             _ => None,
         };
         let found = match parts[..] {
-            [one] if one.len() == 8 && one.is_ascii() => (integer(&one[..4]), integer(&one[4..6]), integer(&one[6..])),
-            [first, month, day] if first.len() == 4 => (integer(first), parse_month(month), integer(day)),
-            [month, day, last] if month.starts_with(char::is_alphabetic) => (year(last), parse_month(month), integer(day)),
-            [first, month, day] if self.dates == Some(DayMonthOrder::YearFirst) && day.len() <= 2 => {
+            [one] if one.len() == 8 && one.is_ascii() => {
+                (integer(&one[..4]), integer(&one[4..6]), integer(&one[6..]))
+            }
+            [first, month, day] if first.len() == 4 => {
+                (integer(first), parse_month(month), integer(day))
+            }
+            [month, day, last] if month.starts_with(char::is_alphabetic) => {
+                (year(last), parse_month(month), integer(day))
+            }
+            [first, month, day]
+                if self.dates == Some(DayMonthOrder::YearFirst) && day.len() <= 2 =>
+            {
                 (year(first), parse_month(month), integer(day))
             }
             // Dates with dots have the day first.
-            [day, month, last] if month.starts_with(char::is_alphabetic) || has_dots => (year(last), parse_month(month), integer(day)),
+            [day, month, last] if month.starts_with(char::is_alphabetic) || has_dots => {
+                (year(last), parse_month(month), integer(day))
+            }
             [a, b, last] => match self.dates {
                 Some(DayMonthOrder::DayFirst) => (year(last), integer(b), integer(a)),
                 Some(DayMonthOrder::MonthFirst) => (year(last), integer(a), integer(b)),
                 Some(DayMonthOrder::YearFirst) => (None, None, None),
                 None => match (year(last), integer(a), integer(b)) {
                     (Some(year), Some(a @ 1..=12), Some(b @ 1..=12)) if a != b => {
-                        let (day_first, month_first) = (format!("{year}-{b:02}-{a:02}"), format!("{year}-{a:02}-{b:02}"));
-                        let message = format!("{text:?} may be {day_first} or {month_first}, and no other date in the file shows which");
+                        let (day_first, month_first) = (
+                            format!("{year}-{b:02}-{a:02}"),
+                            format!("{year}-{a:02}-{b:02}"),
+                        );
+                        let message = format!(
+                            "{text:?} may be {day_first} or {month_first}, and no other date in the file shows which"
+                        );
                         let remedy = format!("specify the date order: {}", self.hints.dates);
-                        return Err(TimeError { invalid: InvalidValue::new(message, remedy), affects_all_rows: true });
+                        return Err(TimeError {
+                            invalid: InvalidValue::new(message, remedy),
+                            affects_all_rows: true,
+                        });
                     }
                     same => same,
                 },
             },
             _ => (None, None, None),
         };
-        let (Some(year), Some(month), Some(day)) = found else { return Ok(None) };
-        let (Ok(month), Ok(day)) = (i8::try_from(month), i8::try_from(day)) else { return Ok(None) };
-        let Ok(date) = Date::new(year, month, day) else { return Ok(None) };
+        let (Some(year), Some(month), Some(day)) = found else {
+            return Ok(None);
+        };
+        let (Ok(month), Ok(day)) = (i8::try_from(month), i8::try_from(day)) else {
+            return Ok(None);
+        };
+        let Ok(date) = Date::new(year, month, day) else {
+            return Ok(None);
+        };
         // Campbell loggers can write midnight as 24:00:00 of the day that ends.
-        if clock.strip_prefix("24:").is_some_and(|rest| parse_time_of_day(&format!("00:{rest}")) == Some(Time::midnight())) {
-            return Ok(date.tomorrow().ok().map(|next| next.to_datetime(Time::midnight())));
+        if clock
+            .strip_prefix("24:")
+            .is_some_and(|rest| parse_time_of_day(&format!("00:{rest}")) == Some(Time::midnight()))
+        {
+            return Ok(date
+                .tomorrow()
+                .ok()
+                .map(|next| next.to_datetime(Time::midnight())));
         }
         Ok(parse_time_of_day(clock).map(|time| date.to_datetime(time)))
     }
@@ -249,20 +384,36 @@ impl TimeParser {
 
 /// Splits a timestamp into its date and its time of day.
 fn split_date_time(text: &str) -> (&str, &str) {
-    let clock = text.find(':').map(|colon| text[..colon].rfind([' ', 'T', 't', '_']).map_or(0, |index| index + 1));
-    match clock.or_else(|| text.rfind([' ', 'T']).map(|index| index + 1).filter(|index| text.len() - index == 6)) {
-        Some(index) => (text[..index].trim_end_matches([' ', 'T', 't', '_']), &text[index..]),
+    let clock = text.find(':').map(|colon| {
+        text[..colon]
+            .rfind([' ', 'T', 't', '_'])
+            .map_or(0, |index| index + 1)
+    });
+    match clock.or_else(|| {
+        text.rfind([' ', 'T'])
+            .map(|index| index + 1)
+            .filter(|index| text.len() - index == 6)
+    }) {
+        Some(index) => (
+            text[..index].trim_end_matches([' ', 'T', 't', '_']),
+            &text[index..],
+        ),
         None => (text, ""),
     }
 }
 
 fn parse_month(text: &str) -> Option<i16> {
-    let named =
-        |text: &str| MONTHS.iter().position(|month| text.to_lowercase().starts_with(month)).and_then(|index| i16::try_from(index + 1).ok());
+    let named = |text: &str| {
+        MONTHS
+            .iter()
+            .position(|month| text.to_lowercase().starts_with(month))
+            .and_then(|index| i16::try_from(index + 1).ok())
+    };
     text.parse().ok().or_else(|| named(text))
 }
 
-/// Parses a time of day: `23:59`, `23:59:59,5`, `11:59:59 PM` or `235959`. An empty string is midnight.
+/// Parses a time of day: `23:59`, `23:59:59,5`, `11:59:59 PM` or `235959`. An empty string is
+/// midnight.
 fn parse_time_of_day(text: &str) -> Option<Time> {
     let text = text.trim().to_ascii_lowercase();
     let (text, hour_offset) = match (text.strip_suffix("am"), text.strip_suffix("pm")) {
@@ -272,7 +423,9 @@ fn parse_time_of_day(text: &str) -> Option<Time> {
     };
     let parts: Vec<&str> = match text {
         "" => vec!["0"],
-        text if text.len() == 6 && text.bytes().all(|byte| byte.is_ascii_digit()) => vec![&text[..2], &text[2..4], &text[4..]],
+        text if text.len() == 6 && text.bytes().all(|byte| byte.is_ascii_digit()) => {
+            vec![&text[..2], &text[2..4], &text[4..]]
+        }
         text => text.split(':').collect(),
     };
     let (hour, minute, second) = match parts[..] {
@@ -282,23 +435,45 @@ fn parse_time_of_day(text: &str) -> Option<Time> {
         _ => return None,
     };
     let hour: i8 = hour.parse().ok()?;
-    let hour = hour_offset.map_or(Some(hour), |hour_offset| (1..=12).contains(&hour).then_some(hour % 12 + hour_offset))?;
+    let hour = hour_offset.map_or(Some(hour), |hour_offset| {
+        (1..=12).contains(&hour).then_some(hour % 12 + hour_offset)
+    })?;
     let (second, rest) = second.split_once('.').unwrap_or((&second, ""));
-    let nanoseconds =
-        if rest.bytes().all(|byte| byte.is_ascii_digit()) { format!("{rest:0<9}").get(..9)?.parse().ok()? } else { return None };
-    Time::new(hour, minute.parse().ok()?, second.parse().ok()?, nanoseconds).ok()
+    let nanoseconds = if rest.bytes().all(|byte| byte.is_ascii_digit()) {
+        format!("{rest:0<9}").get(..9)?.parse().ok()?
+    } else {
+        return None;
+    };
+    Time::new(
+        hour,
+        minute.parse().ok()?,
+        second.parse().ok()?,
+        nanoseconds,
+    )
+    .ok()
 }
 
 /// Splits off a trailing UTC offset: `Z`, `UTC`, `GMT`, `+01:00` or `GMT+01:00`.
 fn split_offset(text: &str) -> (&str, Option<Offset>) {
     for suffix in ["Z", "UTC", "GMT"] {
-        if let Some(rest) = text.strip_suffix(suffix).filter(|rest| rest.ends_with(|c: char| c.is_ascii_digit() || c == ' ')) {
+        if let Some(rest) = text
+            .strip_suffix(suffix)
+            .filter(|rest| rest.ends_with(|c: char| c.is_ascii_digit() || c == ' '))
+        {
             return (rest.trim_end(), Some(Offset::UTC));
         }
     }
-    let sign = text.find(':').and_then(|colon| text[colon..].find(['+', '-']).map(|index| colon + index));
+    let sign = text
+        .find(':')
+        .and_then(|colon| text[colon..].find(['+', '-']).map(|index| colon + index));
     match sign.and_then(|sign| Some((sign, offset(&text[sign..])?))) {
-        Some((sign, offset)) => (text[..sign].trim_end_matches("UTC").trim_end_matches("GMT").trim_end(), Some(offset)),
+        Some((sign, offset)) => (
+            text[..sign]
+                .trim_end_matches("UTC")
+                .trim_end_matches("GMT")
+                .trim_end(),
+            Some(offset),
+        ),
         None => (text, None),
     }
 }
@@ -309,7 +484,11 @@ fn offset(text: &str) -> Option<Offset> {
     if digits.is_empty() || digits.len() > 4 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let (hours, minutes) = if digits.len() > 2 { digits.split_at(digits.len() - 2) } else { (digits.as_str(), "0") };
+    let (hours, minutes) = if digits.len() > 2 {
+        digits.split_at(digits.len() - 2)
+    } else {
+        (digits.as_str(), "0")
+    };
     let seconds = hours.parse::<i32>().ok()? * 3_600 + minutes.parse::<i32>().ok()? * 60;
     match text.as_bytes()[0] {
         b'+' => Offset::from_seconds(seconds).ok(),
@@ -318,8 +497,9 @@ fn offset(text: &str) -> Option<Offset> {
     }
 }
 
-/// Converts a numeric timestamp to Unix milliseconds, and infers its unit from its magnitude. Each unit covers a range a thousand times
-/// that of the previous unit, and all results lie between 1973 and 5138.
+/// Converts a numeric timestamp to Unix milliseconds, and infers its unit from its magnitude. Each
+/// unit covers a range a thousand times that of the previous unit, and all results lie between 1973
+/// and 5138.
 #[expect(clippy::cast_possible_truncation, reason = "whole milliseconds")]
 fn to_unix_ms(number: f64) -> Option<i64> {
     let ms = match number {
@@ -334,11 +514,15 @@ fn to_unix_ms(number: f64) -> Option<i64> {
     Some(ms.round() as i64)
 }
 
-/// Converts a spreadsheet's serial date. Spreadsheets count 1 January 1900 as day 1, and wrongly treat 1900 as a leap year.
+/// Converts a spreadsheet's serial date. Spreadsheets count 1 January 1900 as day 1, and wrongly
+/// treat 1900 as a leap year.
 #[expect(clippy::cast_possible_truncation, reason = "100,000 days")]
 fn from_serial_date(days: f64) -> Option<DateTime> {
     let since = jiff::Span::new().milliseconds((days * 86_400_000.0).round() as i64);
-    date(1899, 12, 30).to_datetime(Time::midnight()).checked_add(since).ok()
+    date(1899, 12, 30)
+        .to_datetime(Time::midnight())
+        .checked_add(since)
+        .ok()
 }
 
 #[cfg(test)]
@@ -346,9 +530,16 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<i64, String> {
-        let mut times = TimeParser { zone: Some(Zone::UTC), dates: None, hints: OptionHints::COMMAND_LINE };
+        let mut times = TimeParser {
+            zone: Some(Zone::UTC),
+            dates: None,
+            hints: OptionHints::COMMAND_LINE,
+        };
         times.detect_date_order(text);
-        times.read(text).map(|time| time.first_ms).map_err(|error| error.invalid.message)
+        times
+            .read(text)
+            .map(|time| time.first_ms)
+            .map_err(|error| error.invalid.message)
     }
 
     #[test]
@@ -379,34 +570,71 @@ mod tests {
         ] {
             assert_eq!(read(text), Ok(END_OF_YEAR), "{text}");
         }
-        assert_eq!([read("46022.5"), read("2025-12-31")], [Ok(1_767_182_400_000), Ok(1_767_139_200_000)]);
+        assert_eq!(
+            [read("46022.5"), read("2025-12-31")],
+            [Ok(1_767_182_400_000), Ok(1_767_139_200_000)]
+        );
         assert!(read("12:00:00 AM").is_err(), "no day");
     }
 
     #[test]
     fn hour_24_is_valid_only_at_midnight() {
-        assert_eq!(["2025-12-31 24:00:00", "2025-12-31 24:00"].map(read), [Ok(1_767_225_600_000), Ok(1_767_225_600_000)]);
+        assert_eq!(
+            ["2025-12-31 24:00:00", "2025-12-31 24:00"].map(read),
+            [Ok(1_767_225_600_000), Ok(1_767_225_600_000)]
+        );
         assert!(read("2025-12-31 24:00:01").is_err() && read("2025-12-31 24:00 PM").is_err());
     }
 
     #[test]
     fn ambiguous_or_invalid_timestamps_are_rejected() {
-        assert!(read("01/02/2025 10:00").expect_err("ambiguous").contains("may be 2025-02-01 or 2025-01-02"));
-        let mut times = TimeParser { zone: None, dates: None, hints: OptionHints::COMMAND_LINE };
+        assert!(
+            read("01/02/2025 10:00")
+                .expect_err("ambiguous")
+                .contains("may be 2025-02-01 or 2025-01-02")
+        );
+        let mut times = TimeParser {
+            zone: None,
+            dates: None,
+            hints: OptionHints::COMMAND_LINE,
+        };
         times.detect_date_order("13/02/2025 10:00");
-        assert!(times.read("01/02/2025 10:00").expect_err("no zone").invalid.message.contains("time zone"));
+        assert!(
+            times
+                .read("01/02/2025 10:00")
+                .expect_err("no zone")
+                .invalid
+                .message
+                .contains("time zone")
+        );
         times.zone = Some(Zone::UTC);
-        assert_eq!(times.read("01/02/2025 10:00").ok(), times.read("2025-02-01 10:00").ok());
-        for text in
-            ["", "soon", "7", "1e30", "0.1", "2025-13-01", "2025-12-31 25:00", "31.12.2025 23:59:59:59", "12:00", "a/b/2025", "0/1/2025"]
-        {
+        assert_eq!(
+            times.read("01/02/2025 10:00").ok(),
+            times.read("2025-02-01 10:00").ok()
+        );
+        for text in [
+            "",
+            "soon",
+            "7",
+            "1e30",
+            "0.1",
+            "2025-13-01",
+            "2025-12-31 25:00",
+            "31.12.2025 23:59:59:59",
+            "12:00",
+            "a/b/2025",
+            "0/1/2025",
+        ] {
             assert!(read(text).is_err(), "{text}");
         }
     }
 
     #[test]
     fn zone_is_found_in_a_header() {
-        assert_eq!(Zone::in_header("Time [Etc/GMT+5]"), "Etc/GMT+5".parse::<Zone>().ok());
+        assert_eq!(
+            Zone::in_header("Time [Etc/GMT+5]"),
+            "Etc/GMT+5".parse::<Zone>().ok()
+        );
         for (header, seconds) in [
             ("Date Time, GMT-07:00", Some(-25_200)),
             ("Time (UTC + 5:30)", Some(19_800)),
@@ -421,13 +649,24 @@ mod tests {
             ("Time (GMT Daylight Time)", None),
             ("Date (dd/mm/yyyy)", None),
         ] {
-            assert_eq!(Zone::in_header(header).map(|zone| zone.0.to_fixed_offset().expect("fixed").seconds()), seconds, "{header}");
+            assert_eq!(
+                Zone::in_header(header).map(|zone| zone
+                    .0
+                    .to_fixed_offset()
+                    .expect("fixed")
+                    .seconds()),
+                seconds,
+                "{header}"
+            );
         }
     }
 
     #[test]
     fn zone_is_parsed_from_a_name_or_an_offset() {
-        assert_eq!("+01:00".parse::<Zone>(), Ok(Zone(TimeZone::fixed(Offset::constant(1)))));
+        assert_eq!(
+            "+01:00".parse::<Zone>(),
+            Ok(Zone(TimeZone::fixed(Offset::constant(1))))
+        );
         assert!("utc".parse::<Zone>().is_ok() && "Mars/Olympus".parse::<Zone>().is_err());
     }
 }

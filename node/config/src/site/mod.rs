@@ -1,4 +1,5 @@
-//! Converts between `site.toml` and the site configuration, and describes the file. The keys are declared in `labkeeper_model::site::keys`.
+//! Converts between `site.toml` and the site configuration, and describes the file. The keys are
+//! declared in `labkeeper_model::site::keys`.
 
 pub(crate) mod edit;
 pub(crate) mod pull;

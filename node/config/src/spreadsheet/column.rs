@@ -1,7 +1,8 @@
-//! Defines the columns of each kind of CSV file: their headers, which include the unit, and the corresponding keys of the site file.
+//! Defines the columns of each kind of CSV file: their headers, which include the unit, and the
+//! corresponding keys of the site file.
 //!
-//! `in_unit` refers to the tag's engineering unit, which is in the column `unit`. Headers are a stable interface, because users keep
-//! exported files and import them later.
+//! `in_unit` refers to the tag's engineering unit, which is in the column `unit`. Headers are a
+//! stable interface, because users keep exported files and import them later.
 
 use super::CsvKind;
 use super::cell::CellType::{self, Action, Flag, Identifier, Number, Seconds, Text, Toml, Value};
@@ -23,16 +24,31 @@ pub(super) struct Column {
     /// The key's path, relative to the table of the tag or alarm.
     pub(super) path: &'static [&'static str],
     pub(super) kind: CellType,
-    /// Whether the key is part of the alarm's condition. These keys are written together, because each alarm type has its own set.
+    /// Whether the key is part of the alarm's condition. These keys are written together, because
+    /// each alarm type has its own set.
     pub(super) is_condition_key: bool,
 }
 
 const fn key(header: &'static str, path: &'static [&'static str], kind: CellType) -> Column {
-    Column { header, path, kind, is_condition_key: false }
+    Column {
+        header,
+        path,
+        kind,
+        is_condition_key: false,
+    }
 }
 
-const fn condition_key(header: &'static str, path: &'static [&'static str], kind: CellType) -> Column {
-    Column { header, path, kind, is_condition_key: true }
+const fn condition_key(
+    header: &'static str,
+    path: &'static [&'static str],
+    kind: CellType,
+) -> Column {
+    Column {
+        header,
+        path,
+        kind,
+        is_condition_key: true,
+    }
 }
 
 const ALARMS: &[Column] = &[
@@ -145,6 +161,10 @@ impl CsvKind {
 
     /// Returns all headers, in export order.
     pub(super) fn headers(self) -> Vec<&'static str> {
-        self.leading().iter().copied().chain(self.columns().iter().map(|column| column.header)).collect()
+        self.leading()
+            .iter()
+            .copied()
+            .chain(self.columns().iter().map(|column| column.header))
+            .collect()
     }
 }

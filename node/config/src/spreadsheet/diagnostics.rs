@@ -1,4 +1,5 @@
-//! Collects all errors and warnings for a CSV file. Each has the row number that a spreadsheet shows, and the column header.
+//! Collects all errors and warnings for a CSV file. Each has the row number that a spreadsheet
+//! shows, and the column header.
 
 use crate::values::InvalidValue;
 use crate::{ConfigError, Finding};
@@ -14,7 +15,10 @@ pub(crate) struct Diagnostics {
 impl Diagnostics {
     /// Creates an empty collection. `file` is the name used in messages.
     pub(crate) fn new(file: &str) -> Self {
-        Self { file: file.to_owned(), findings: vec![] }
+        Self {
+            file: file.to_owned(),
+            findings: vec![],
+        }
     }
 
     /// Records an error.
@@ -29,19 +33,31 @@ impl Diagnostics {
 
     /// Returns the value of a result, or records its error. The error includes the row number.
     pub(crate) fn record<T>(&mut self, result: Result<T, (usize, InvalidValue)>) -> Option<T> {
-        result.map_err(|(row, invalid)| self.error(row, "", invalid)).ok()
+        result
+            .map_err(|(row, invalid)| self.error(row, "", invalid))
+            .ok()
     }
 
     fn add(&mut self, severity: Severity, row: usize, column: &str, invalid: InvalidValue) {
         let InvalidValue { message, remedy } = invalid;
         let file = self.file.clone();
         let key = column.to_owned();
-        self.findings.push(Finding { severity, file, line: Some(row), key, message, remedy });
+        self.findings.push(Finding {
+            severity,
+            file,
+            line: Some(row),
+            key,
+            message,
+            remedy,
+        });
     }
 
     /// Converts all findings into the error that rejects the file.
     pub(crate) fn into_error(self) -> ConfigError {
-        ConfigError { code: ErrorCode::SheetInvalid, findings: self.findings }
+        ConfigError {
+            code: ErrorCode::SheetInvalid,
+            findings: self.findings,
+        }
     }
 
     /// Returns the warnings.

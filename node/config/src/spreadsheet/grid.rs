@@ -1,4 +1,5 @@
-//! Splits a CSV file into rows of cells. Handles the separators and title rows that spreadsheets write in different locales.
+//! Splits a CSV file into rows of cells. Handles the separators and title rows that spreadsheets
+//! write in different locales.
 //!
 //! ```text
 //! sep=;                       sets the separator; without it, the separator that yields a valid header row is used
@@ -14,10 +15,11 @@ use std::borrow::Cow;
 
 /// The separators to try if the file has no `sep=` line.
 const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
-/// The number of rows that are searched for the header. This allows for a title, an author, a date and some empty rows.
+/// The number of rows that are searched for the header. This allows for a title, an author, a date
+/// and some empty rows.
 const TITLE_ROWS_MAX: usize = 20;
-/// The maximum number of cells in a row, which is also Excel's limit. Without a limit, one row of empty cells would take many times the
-/// file's size in memory.
+/// The maximum number of cells in a row, which is also Excel's limit. Without a limit, one row of
+/// empty cells would take many times the file's size in memory.
 const COLUMNS_MAX: usize = 16_384;
 
 /// A row, with the row number that a spreadsheet shows.
@@ -32,36 +34,73 @@ pub(crate) struct Grid<'t> {
 }
 
 impl<'t> Grid<'t> {
-    /// Detects the separator and the header row. The grid starts at the first row that `is_header` accepts, or at the top if there is none.
+    /// Detects the separator and the header row. The grid starts at the first row that `is_header`
+    /// accepts, or at the top if there is none.
     ///
     /// # Errors
     /// Returns the number of the first row that has too many cells.
-    pub(crate) fn detect(text: &'t str, is_header: impl Fn(&StringRecord) -> bool) -> Result<Self, (usize, InvalidValue)> {
+    pub(crate) fn detect(
+        text: &'t str,
+        is_header: impl Fn(&StringRecord) -> bool,
+    ) -> Result<Self, (usize, InvalidValue)> {
         let (explicit, text) = split_sep_directive(text);
         let separators = explicit.map_or_else(|| SEPARATORS.to_vec(), |separator| vec![separator]);
-        separators.iter().try_for_each(|separator| check_width(text, *separator))?;
-        let header_index = |separator: &u8| split(text, *separator).take(TITLE_ROWS_MAX).position(|(_, row)| is_header(&row));
-        let found = separators.iter().filter_map(|separator| Some((header_index(separator)?, *separator))).min_by_key(|(index, _)| *index);
+        separators
+            .iter()
+            .try_for_each(|separator| check_width(text, *separator))?;
+        let header_index = |separator: &u8| {
+            split(text, *separator)
+                .take(TITLE_ROWS_MAX)
+                .position(|(_, row)| is_header(&row))
+        };
+        let found = separators
+            .iter()
+            .filter_map(|separator| Some((header_index(separator)?, *separator)))
+            .min_by_key(|(index, _)| *index);
         let Some((title_rows, separator)) = found else {
             let separator = explicit.unwrap_or_else(|| most_frequent_separator(text));
-            return Ok(Self { separator, text: Cow::Borrowed(text), title_rows: 0 });
+            return Ok(Self {
+                separator,
+                text: Cow::Borrowed(text),
+                title_rows: 0,
+            });
         };
-        let has_spaces = split(text, separator).nth(title_rows).is_some_and(|(_, headers)| {
-            let mut others = headers.iter().skip(1).filter(|header| !header.is_empty()).peekable();
-            others.peek().is_some() && others.all(|header| header.starts_with(' '))
-        });
-        let text = if has_spaces { Cow::Owned(strip_leading_spaces(text, separator)) } else { Cow::Borrowed(text) };
+        let has_spaces = split(text, separator)
+            .nth(title_rows)
+            .is_some_and(|(_, headers)| {
+                let mut others = headers
+                    .iter()
+                    .skip(1)
+                    .filter(|header| !header.is_empty())
+                    .peekable();
+                others.peek().is_some() && others.all(|header| header.starts_with(' '))
+            });
+        let text = if has_spaces {
+            Cow::Owned(strip_leading_spaces(text, separator))
+        } else {
+            Cow::Borrowed(text)
+        };
         if has_spaces {
             // Without the spaces, other quotes take effect.
             check_width(&text, separator)?;
         }
-        Ok(Self { separator, text, title_rows })
+        Ok(Self {
+            separator,
+            text,
+            title_rows,
+        })
     }
 
     /// Moves the start of the grid up, over all adjacent title rows that `is_included` accepts.
     pub(crate) fn extend_upwards(&mut self, is_included: impl Fn(&StringRecord) -> bool) {
-        let titles: Vec<NumberedRow> = split(&self.text, self.separator).take(self.title_rows).collect();
-        self.title_rows -= titles.iter().rev().take_while(|(_, row)| is_included(row)).count();
+        let titles: Vec<NumberedRow> = split(&self.text, self.separator)
+            .take(self.title_rows)
+            .collect();
+        self.title_rows -= titles
+            .iter()
+            .rev()
+            .take_while(|(_, row)| is_included(row))
+            .count();
     }
 
     /// Returns a lazy iterator over the rows, starting with the header.
@@ -70,7 +109,8 @@ impl<'t> Grid<'t> {
     }
 }
 
-/// Checks that no row has more than [`COLUMNS_MAX`] cells, without storing any. Quotes have the same effect as in [`split`].
+/// Checks that no row has more than [`COLUMNS_MAX`] cells, without storing any. Quotes have the
+/// same effect as in [`split`].
 fn check_width(text: &str, separator: u8) -> Result<(), (usize, InvalidValue)> {
     #[derive(Clone, Copy)]
     enum Position {
@@ -85,7 +125,9 @@ fn check_width(text: &str, separator: u8) -> Result<(), (usize, InvalidValue)> {
     for byte in text.bytes() {
         position = match (position, byte) {
             (Position::Quoted, b'"') => Position::AfterQuote,
-            (Position::Quoted, _) | (Position::CellStart | Position::AfterQuote, b'"') => Position::Quoted,
+            (Position::Quoted, _) | (Position::CellStart | Position::AfterQuote, b'"') => {
+                Position::Quoted
+            }
             _ if byte == separator => {
                 cells += 1;
                 Position::CellStart
@@ -100,20 +142,28 @@ fn check_width(text: &str, separator: u8) -> Result<(), (usize, InvalidValue)> {
         if cells > COLUMNS_MAX {
             return Err((
                 row,
-                InvalidValue::new(format!("has more than {COLUMNS_MAX} columns"), "remove unused columns, or split the file"),
+                InvalidValue::new(
+                    format!("has more than {COLUMNS_MAX} columns"),
+                    "remove unused columns, or split the file",
+                ),
             ));
         }
     }
     Ok(())
 }
 
-/// Splits off a first line such as `sep=;`. Spreadsheets use it as a directive, and do not count it as a row.
+/// Splits off a first line such as `sep=;`. Spreadsheets use it as a directive, and do not count it
+/// as a row.
 fn split_sep_directive(text: &str) -> (Option<u8>, &str) {
     let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
     let first = first.trim_end_matches('\r').trim_matches('"');
-    let is_directive = first.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("sep="));
+    let is_directive = first
+        .get(..4)
+        .is_some_and(|prefix| prefix.eq_ignore_ascii_case("sep="));
     match first.as_bytes().get(4..) {
-        Some([separator]) if is_directive && separator.is_ascii() && *separator != b'"' => (Some(*separator), rest),
+        Some([separator]) if is_directive && separator.is_ascii() && *separator != b'"' => {
+            (Some(*separator), rest)
+        }
         _ => (None, text),
     }
 }
@@ -123,11 +173,19 @@ fn most_frequent_separator(text: &str) -> u8 {
     let first = text.lines().next().unwrap_or("");
     let count = |separator: &u8| first.bytes().filter(|byte| byte == separator).count();
     // `max_by_key` returns the last maximum, so the comma wins a tie.
-    SEPARATORS.into_iter().rev().max_by_key(count).unwrap_or(b',')
+    SEPARATORS
+        .into_iter()
+        .rev()
+        .max_by_key(count)
+        .unwrap_or(b',')
 }
 
 fn split(text: &str, separator: u8) -> impl Iterator<Item = NumberedRow> {
-    let reader = csv::ReaderBuilder::new().has_headers(false).flexible(true).delimiter(separator).from_reader(text.as_bytes());
+    let reader = csv::ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .delimiter(separator)
+        .from_reader(text.as_bytes());
     // Counts the line breaks inside cells, which do not start a new row.
     let mut embedded_lines = 0;
     reader.into_records().filter_map(move |record| {
@@ -135,14 +193,23 @@ fn split(text: &str, separator: u8) -> impl Iterator<Item = NumberedRow> {
         let (line, from) = record.position().map(|at| (at.line(), at.byte()))?;
         // The position is before any empty lines, but a spreadsheet counts those as rows.
         let from = text.as_bytes().get(usize::try_from(from).ok()?..)?;
-        let empty_lines = from.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).filter(|byte| **byte == b'\n').count();
+        let empty_lines = from
+            .iter()
+            .take_while(|byte| matches!(byte, b'\r' | b'\n'))
+            .filter(|byte| **byte == b'\n')
+            .count();
         let number = (usize::try_from(line).ok()? + empty_lines).saturating_sub(embedded_lines);
-        embedded_lines += record.iter().flat_map(str::bytes).filter(|byte| *byte == b'\n').count();
+        embedded_lines += record
+            .iter()
+            .flat_map(str::bytes)
+            .filter(|byte| *byte == b'\n')
+            .count();
         Some((number, record))
     })
 }
 
-/// Removes the spaces at the start of each cell. The CSV reader would treat a quote after a space as a literal character.
+/// Removes the spaces at the start of each cell. The CSV reader would treat a quote after a space
+/// as a literal character.
 fn strip_leading_spaces(text: &str, separator: u8) -> String {
     let mut at_cell_start = true;
     let mut is_quoted = false;
@@ -152,9 +219,14 @@ fn strip_leading_spaces(text: &str, separator: u8) -> String {
         if at_cell_start && character == ' ' {
             continue;
         }
-        is_quoted = if at_cell_start { character == '"' } else { is_quoted };
+        is_quoted = if at_cell_start {
+            character == '"'
+        } else {
+            is_quoted
+        };
         in_quotes ^= is_quoted && character == '"';
-        at_cell_start = !in_quotes && (character == char::from(separator) || matches!(character, '\n' | '\r'));
+        at_cell_start =
+            !in_quotes && (character == char::from(separator) || matches!(character, '\n' | '\r'));
         stripped.push(character);
     }
     stripped
@@ -168,19 +240,34 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     fn is_header(row: &StringRecord) -> bool {
-        row.iter().any(|cell| cell.trim().trim_matches('"') == "tag")
+        row.iter()
+            .any(|cell| cell.trim().trim_matches('"') == "tag")
     }
 
     fn read(text: &str) -> Vec<(usize, Vec<String>)> {
         let grid = Grid::detect(text, is_header).expect("few columns");
-        grid.rows().map(|(number, row)| (number, row.iter().map(str::to_owned).collect())).collect()
+        grid.rows()
+            .map(|(number, row)| (number, row.iter().map(str::to_owned).collect()))
+            .collect()
     }
 
     #[test]
     fn row_numbers_match_those_of_a_spreadsheet() {
         let text = "Title;;\r\n\r\ntag;unit\r\na;\"1\r\n2\"\r\n\r\n;\r\nb;c\r\n";
-        assert_eq!(read(text).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [3, 4, 6, 7]);
-        assert_eq!(read("sep=;\ntag;unit\na,b;c\n"), [(1, vec!["tag".into(), "unit".into()]), (2, vec!["a,b".into(), "c".into()])]);
+        assert_eq!(
+            read(text)
+                .iter()
+                .map(|(number, _)| *number)
+                .collect::<Vec<_>>(),
+            [3, 4, 6, 7]
+        );
+        assert_eq!(
+            read("sep=;\ntag;unit\na,b;c\n"),
+            [
+                (1, vec!["tag".into(), "unit".into()]),
+                (2, vec!["a,b".into(), "c".into()])
+            ]
+        );
         assert_eq!(read("\"SEP=|\"\r\ntag|unit\r\n").len(), 1);
     }
 
@@ -193,11 +280,23 @@ mod tests {
 
     #[test]
     fn row_with_too_many_columns_is_rejected() {
-        let error_row = |row: String| Grid::detect(&format!("tag,unit\n{row}\n"), is_header).err().map(|(number, _)| number);
+        let error_row = |row: String| {
+            Grid::detect(&format!("tag,unit\n{row}\n"), is_header)
+                .err()
+                .map(|(number, _)| number)
+        };
         assert_eq!(error_row(",".repeat(COLUMNS_MAX - 1)), None);
         assert_eq!(error_row(",".repeat(COLUMNS_MAX)), Some(2));
-        assert_eq!(error_row("\"\n\",".repeat(COLUMNS_MAX)), Some(2), "a quoted line break does not end the row");
-        assert_eq!(error_row(format!("a,\"{}\"", ",".repeat(COLUMNS_MAX))), None, "a quoted comma does not start a cell");
+        assert_eq!(
+            error_row("\"\n\",".repeat(COLUMNS_MAX)),
+            Some(2),
+            "a quoted line break does not end the row"
+        );
+        assert_eq!(
+            error_row(format!("a,\"{}\"", ",".repeat(COLUMNS_MAX))),
+            None,
+            "a quoted comma does not start a cell"
+        );
     }
 
     proptest! {

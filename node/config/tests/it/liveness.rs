@@ -16,16 +16,24 @@ tags.word = { register = "holding:0", type = "u16", access = "rw", labels = { 8 
 "#;
 
 fn parse(text: &str) -> Result<SiteSpec, String> {
-    SiteFile::parse(text, "site.toml").map(|file| file.site).map_err(|error| error.to_string())
+    SiteFile::parse(text, "site.toml")
+        .map(|file| file.site)
+        .map_err(|error| error.to_string())
 }
 
 #[test]
 fn every_form_round_trips() {
-    for alive in
-        ["'running'", "{ tag = 'running', equals = false }", "{ tag = 'word', equals = 'run' }", "{ tag = 'word', changes_within = '3s' }"]
-    {
+    for alive in [
+        "'running'",
+        "{ tag = 'running', equals = false }",
+        "{ tag = 'word', equals = 'run' }",
+        "{ tag = 'word', changes_within = '3s' }",
+    ] {
         let site = parse(&format!("{PLC}alive = {alive}")).unwrap();
-        assert!(site.devices["plc"].alive.is_some() && site.devices["plc"].tags["word"].max_age.is_some());
+        assert!(
+            site.devices["plc"].alive.is_some()
+                && site.devices["plc"].tags["word"].max_age.is_some()
+        );
         assert_eq!(parse(&to_toml(&site)), Ok(site));
     }
 }
@@ -36,10 +44,22 @@ fn unusable_keys_are_refused() {
         ("alive = 'other'", "no polled or pushed tag other"),
         ("alive = 'word'", "word is not a bool"),
         ("alive = { tag = 'word', equals = 'go' }", "one of run"),
-        ("alive = { tag = 'word', equals = 8, changes_within = '3s' }", "has both"),
-        ("alive = { tag = 'word', changes_within = '600ms' }", "shorter than two polls"),
-        ("alive = { tag = 'word', changes_within = '3s' }\nheartbeat = { tag = 'word', every = '1s' }", "is the heartbeat"),
-        ("tags.out = { register = 'coil:1', type = 'bool', access = 'w', max_age = '1s' }", "write-only"),
+        (
+            "alive = { tag = 'word', equals = 8, changes_within = '3s' }",
+            "has both",
+        ),
+        (
+            "alive = { tag = 'word', changes_within = '600ms' }",
+            "shorter than two polls",
+        ),
+        (
+            "alive = { tag = 'word', changes_within = '3s' }\nheartbeat = { tag = 'word', every = '1s' }",
+            "is the heartbeat",
+        ),
+        (
+            "tags.out = { register = 'coil:1', type = 'bool', access = 'w', max_age = '1s' }",
+            "write-only",
+        ),
     ] {
         let error = parse(&format!("{PLC}{keys}")).unwrap_err();
         assert!(error.contains(expected), "{keys}: {error}");
@@ -73,7 +93,14 @@ fn counter_that_is_too_slow_for_an_interlock_gets_a_warning() {
             require = '{require}'
             tags = ['{segment}/pump/on']"
         );
-        let warnings = format!("{:?}", SiteFile::parse(&text, "site.toml").unwrap().warnings);
-        assert_eq!(warnings.contains("trips the interlock dry"), warns, "{seconds} s, {segment}, {require}: {warnings}");
+        let warnings = format!(
+            "{:?}",
+            SiteFile::parse(&text, "site.toml").unwrap().warnings
+        );
+        assert_eq!(
+            warnings.contains("trips the interlock dry"),
+            warns,
+            "{seconds} s, {segment}, {require}: {warnings}"
+        );
     }
 }

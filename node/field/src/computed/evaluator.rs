@@ -1,6 +1,8 @@
-//! Evaluates the computed tags of one segment, and maintains their windows and totals. The readings and the time are passed in.
+//! Evaluates the computed tags of one segment, and maintains their windows and totals. The readings
+//! and the time are passed in.
 //!
-//! A computed input of the same segment is evaluated first, so a chain of computed tags adds no delay.
+//! A computed input of the same segment is evaluated first, so a chain of computed tags adds no
+//! delay.
 
 use super::integral::Total;
 use super::window::{Point, SlidingWindow};
@@ -13,15 +15,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The delay before the history is read again for a window that is not full, in seconds. The records of the previous owner may still be on
-/// their way from another node. The delay triples each time, so a window that fills for a day causes ten queries.
+/// The delay before the history is read again for a window that is not full, in seconds. The
+/// records of the previous owner may still be on their way from another node. The delay triples
+/// each time, so a window that fills for a day causes ten queries.
 const REFILL_DELAY_S: f64 = 2.0;
 
 /// Supplies the tags that the segment does not compute itself.
 pub(super) trait Sources {
     /// Returns the latest reading of a tag, and its timestamp.
     fn reading(&self, tag: &TagPath) -> Option<(Input, Timestamp)>;
-    /// Returns whether the last good reading of a tag may still be correct, as after a lost response.
+    /// Returns whether the last good reading of a tag may still be correct, as after a lost
+    /// response.
     fn has_last_good(&self, tag: &TagPath) -> bool;
 }
 
@@ -48,7 +52,8 @@ pub(super) type SharedTotal = Arc<Mutex<Total>>;
 pub(super) type Totals = BTreeMap<(TagPath, String), SharedTotal>;
 
 impl InputWindow {
-    /// Ends a query of the history. The refilled window is used if it is more complete than the current one.
+    /// Ends a query of the history. The refilled window is used if it is more complete than the
+    /// current one.
     pub(super) fn finish_refill(&mut self, mut refilled: SlidingWindow) {
         if let Some(last) = self.readings.last() {
             refilled.push(last);
@@ -65,12 +70,16 @@ impl InputWindow {
     fn push(&mut self, point: Point, now: Option<Moment>) -> bool {
         if self.readings.last() != Some(point) {
             if let Some((now, seen)) = now.zip(self.last_seen) {
-                self.next_refill += self.readings.follow_time_step(point.time, now.saturating_since(seen).as_secs_f64());
+                self.next_refill += self
+                    .readings
+                    .follow_time_step(point.time, now.saturating_since(seen).as_secs_f64());
             }
             self.last_seen = now;
         }
         self.readings.push(point);
-        let must_refill = !self.is_refilling && point.time >= self.next_refill && self.readings.statistics(point.time).is_err();
+        let must_refill = !self.is_refilling
+            && point.time >= self.next_refill
+            && self.readings.statistics(point.time).is_err();
         self.is_refilling |= must_refill;
         must_refill
     }
@@ -82,14 +91,23 @@ pub(super) struct Outcome {
     pub(super) evaluation: Evaluation,
     /// The age of the oldest input that the value depends on.
     pub(super) input_age: Duration,
-    /// Whether the tag's last good value may still be correct. That holds while it holds for all inputs.
+    /// Whether the tag's last good value may still be correct. That holds while it holds for all
+    /// inputs.
     pub(super) keeps_last_good: bool,
 }
 
 impl Outcome {
     fn invalid(reason: String) -> Self {
-        let evaluation = Evaluation { value: None, quality: Quality::Bad(BadReason::Configuration), reason: Some(reason) };
-        Self { evaluation, input_age: Duration::ZERO, keeps_last_good: false }
+        let evaluation = Evaluation {
+            value: None,
+            quality: Quality::Bad(BadReason::Configuration),
+            reason: Some(reason),
+        };
+        Self {
+            evaluation,
+            input_age: Duration::ZERO,
+            keeps_last_good: false,
+        }
     }
 }
 
@@ -110,11 +128,22 @@ pub(super) struct Round<'a> {
 
 impl<'a> Round<'a> {
     pub(super) const fn new(sources: &'a dyn Sources, now: Timestamp) -> Self {
-        Self { sources, now, boot: None, is_poll: true, outcomes: BTreeMap::new(), refills: Vec::new(), new_totals: Vec::new() }
+        Self {
+            sources,
+            now,
+            boot: None,
+            is_poll: true,
+            outcomes: BTreeMap::new(),
+            refills: Vec::new(),
+            new_totals: Vec::new(),
+        }
     }
 
     pub(super) fn between_polls(sources: &'a dyn Sources, now: Timestamp) -> Self {
-        Self { is_poll: false, ..Self::new(sources, now) }
+        Self {
+            is_poll: false,
+            ..Self::new(sources, now)
+        }
     }
 }
 
@@ -144,19 +173,26 @@ pub(super) struct Evaluator {
 
 impl Evaluator {
     pub(super) fn new(site: &SiteSpec, segment: &str) -> Self {
-        let mut evaluator = Self { tags: vec![], windows: BTreeMap::new(), totals: BTreeMap::new() };
+        let mut evaluator = Self {
+            tags: vec![],
+            windows: BTreeMap::new(),
+            totals: BTreeMap::new(),
+        };
         evaluator.set_tags(site, segment);
         evaluator
     }
 
     /// Replaces the tags with those of a configuration. Unchanged windows are kept.
     pub(super) fn set_tags(&mut self, site: &SiteSpec, segment: &str) {
-        let tags = site.computed_tags().filter(|(path, ..)| path.segment() == segment).map(|(path, device, spec)| ComputedTag {
-            path,
-            spec: spec.clone(),
-            poll: device.poll_interval(spec),
-            compiled: Err(String::new()),
-        });
+        let tags = site
+            .computed_tags()
+            .filter(|(path, ..)| path.segment() == segment)
+            .map(|(path, device, spec)| ComputedTag {
+                path,
+                spec: spec.clone(),
+                poll: device.poll_interval(spec),
+                compiled: Err(String::new()),
+            });
         self.tags = tags.collect();
         self.compile(site);
     }
@@ -165,21 +201,34 @@ impl Evaluator {
         self.tags.iter().map(|tag| &tag.path)
     }
 
-    /// Returns the tags that a tag needs from [`Sources`], directly or through other computed tags. They are sorted.
+    /// Returns the tags that a tag needs from [`Sources`], directly or through other computed tags.
+    /// They are sorted.
     pub(super) fn sources_of(&self, index: usize) -> Vec<TagPath> {
         let (mut open, mut seen, mut sources) = (vec![index], BTreeSet::new(), BTreeSet::new());
         while let Some(index) = open.pop() {
-            if let Ok(Compiled { formula, computed_inputs, .. }) = &self.tags[index].compiled
+            if let Ok(Compiled {
+                formula,
+                computed_inputs,
+                ..
+            }) = &self.tags[index].compiled
                 && seen.insert(index)
             {
                 open.extend(computed_inputs.iter().flatten());
-                sources.extend(formula.tags().iter().zip(computed_inputs).filter(|(_, index)| index.is_none()).map(|(tag, _)| tag.clone()));
+                sources.extend(
+                    formula
+                        .tags()
+                        .iter()
+                        .zip(computed_inputs)
+                        .filter(|(_, index)| index.is_none())
+                        .map(|(tag, _)| tag.clone()),
+                );
             }
         }
         sources.into_iter().collect()
     }
 
-    /// Resolves the expressions in a site configuration, whose conditions or inputs may have changed. Unchanged windows are kept.
+    /// Resolves the expressions in a site configuration, whose conditions or inputs may have
+    /// changed. Unchanged windows are kept.
     pub(super) fn compile(&mut self, site: &SiteSpec) {
         let indexes: BTreeMap<TagPath, usize> = self.paths().cloned().zip(0..).collect();
         let mut previous = std::mem::take(&mut self.windows);
@@ -193,9 +242,14 @@ impl Evaluator {
                 }
             };
             let mut windows = vec![];
-            for Window { tag: input, length, .. } in formula.windows() {
-                let (unit, input_poll) =
-                    site.tag(input).map(|(device, spec)| (spec.unit.clone(), device.poll_interval(spec))).unwrap_or_default();
+            for Window {
+                tag: input, length, ..
+            } in formula.windows()
+            {
+                let (unit, input_poll) = site
+                    .tag(input)
+                    .map(|(device, spec)| (spec.unit.clone(), device.poll_interval(spec)))
+                    .unwrap_or_default();
                 let poll = tag.poll.max(input_poll);
                 let key = (input.clone(), unit.clone(), *length, poll);
                 let kept = previous.remove(&key);
@@ -212,16 +266,31 @@ impl Evaluator {
                     };
                     Arc::new(Mutex::new(window))
                 };
-                windows.push(Arc::clone(self.windows.entry(key).or_insert_with(|| kept.unwrap_or_else(create))));
+                windows.push(Arc::clone(
+                    self.windows
+                        .entry(key)
+                        .or_insert_with(|| kept.unwrap_or_else(create)),
+                ));
             }
-            let computed_inputs = formula.tags().iter().map(|input| indexes.get(input).copied()).collect();
+            let computed_inputs = formula
+                .tags()
+                .iter()
+                .map(|input| indexes.get(input).copied())
+                .collect();
             let key = (tag.path.clone(), tag.spec.unit.clone());
-            let total = formula.is_integral().then(|| previous_totals.remove(&key).unwrap_or_default());
+            let total = formula
+                .is_integral()
+                .then(|| previous_totals.remove(&key).unwrap_or_default());
             if let Some(total) = &total {
                 total.lock().set_poll(tag.poll);
                 self.totals.insert(key, Arc::clone(total));
             }
-            tag.compiled = Ok(Compiled { formula, computed_inputs, windows, total });
+            tag.compiled = Ok(Compiled {
+                formula,
+                computed_inputs,
+                windows,
+                total,
+            });
         }
     }
 
@@ -229,7 +298,8 @@ impl Evaluator {
     pub(super) fn evaluate(&self, index: usize, round: &mut Round<'_>) -> Outcome {
         match round.outcomes.get(&index) {
             Some(Some(outcome)) => return outcome.clone(),
-            // A cycle is possible only between a change of the site configuration and the reopening of the segment.
+            // A cycle is possible only between a change of the site configuration and the reopening
+            // of the segment.
             Some(None) => return Outcome::invalid("the tag depends on itself".into()),
             None => {}
         }
@@ -242,10 +312,20 @@ impl Evaluator {
         outcome
     }
 
-    fn evaluate_compiled(&self, path: &TagPath, compiled: &Compiled, round: &mut Round<'_>) -> Outcome {
+    fn evaluate_compiled(
+        &self,
+        path: &TagPath,
+        compiled: &Compiled,
+        round: &mut Round<'_>,
+    ) -> Outcome {
         let mut readings = Vec::with_capacity(compiled.computed_inputs.len());
         let mut keeps_last_good = true;
-        for (tag, index) in compiled.formula.tags().iter().zip(&compiled.computed_inputs) {
+        for (tag, index) in compiled
+            .formula
+            .tags()
+            .iter()
+            .zip(&compiled.computed_inputs)
+        {
             if let Some(index) = *index {
                 let outcome = self.evaluate(index, round);
                 let keeps = outcome.keeps_last_good;
@@ -254,12 +334,19 @@ impl Evaluator {
                 readings.push(Some((input, round.now)));
             } else {
                 let reading = round.sources.reading(tag);
-                let is_good = reading.as_ref().is_some_and(|(input, _)| input.quality == Quality::Good);
+                let is_good = reading
+                    .as_ref()
+                    .is_some_and(|(input, _)| input.quality == Quality::Good);
                 keeps_last_good &= is_good || round.sources.has_last_good(tag);
                 readings.push(reading);
             }
         }
-        let snapshot = Snapshot { compiled, readings, is_poll: round.is_poll, input_age: Cell::new(Duration::ZERO) };
+        let snapshot = Snapshot {
+            compiled,
+            readings,
+            is_poll: round.is_poll,
+            input_age: Cell::new(Duration::ZERO),
+        };
         // Every window gets its reading, also in a branch of `if` that is not taken.
         for (window, shared) in compiled.formula.windows().iter().zip(&compiled.windows) {
             if let Some((input, time)) = snapshot.reading(&window.tag)
@@ -267,26 +354,55 @@ impl Evaluator {
                 && round.is_poll
                 && input.quality == Quality::Good
                 && value.is_finite()
-                && shared.lock().push(Point { time: seconds(*time), value }, round.boot)
+                && shared.lock().push(
+                    Point {
+                        time: seconds(*time),
+                        value,
+                    },
+                    round.boot,
+                )
             {
                 round.refills.push(Arc::clone(shared));
             }
         }
         let mut evaluation = compiled.formula.eval(&snapshot);
-        if let Some((total, reset)) = compiled.total.as_ref().zip(compiled.formula.eval_reset(&snapshot)) {
+        if let Some((total, reset)) = compiled
+            .total
+            .as_ref()
+            .zip(compiled.formula.eval_reset(&snapshot))
+        {
             evaluation = integrate(path, total, evaluation, reset, round);
         }
-        keeps_last_good &= evaluation.value.is_none() && evaluation.quality != Quality::Bad(BadReason::NoValue);
-        Outcome { evaluation, input_age: snapshot.input_age.get(), keeps_last_good }
+        keeps_last_good &=
+            evaluation.value.is_none() && evaluation.quality != Quality::Bad(BadReason::NoValue);
+        Outcome {
+            evaluation,
+            input_age: snapshot.input_age.get(),
+            keeps_last_good,
+        }
     }
 }
 
-/// Adds the rate of an integral to its total, and returns the total with the rate's quality. A total with an omission is uncertain.
-fn integrate(path: &TagPath, shared: &SharedTotal, rate: Evaluation, reset: Evaluation, round: &mut Round<'_>) -> Evaluation {
+/// Adds the rate of an integral to its total, and returns the total with the rate's quality. A
+/// total with an omission is uncertain.
+fn integrate(
+    path: &TagPath,
+    shared: &SharedTotal,
+    rate: Evaluation,
+    reset: Evaluation,
+    round: &mut Round<'_>,
+) -> Evaluation {
     let mut total = shared.lock();
-    if let Some(per_second) = rate.value.as_ref().and_then(Value::as_f64).filter(|_| round.is_poll) {
+    if let Some(per_second) = rate
+        .value
+        .as_ref()
+        .and_then(Value::as_f64)
+        .filter(|_| round.is_poll)
+    {
         if rate.quality == Quality::Good && reset.as_bool().is_some() {
-            let time = round.boot.map_or(seconds(round.now), |boot| boot.saturating_since(Moment::default()).as_secs_f64());
+            let time = round.boot.map_or(seconds(round.now), |boot| {
+                boot.saturating_since(Moment::default()).as_secs_f64()
+            });
             total.add(per_second, time, round.now);
         }
         if !std::mem::replace(&mut total.is_requested, true) {
@@ -305,10 +421,17 @@ fn integrate(path: &TagPath, shared: &SharedTotal, rate: Evaluation, reset: Eval
             quality: Quality::Uncertain(UncertainReason::Source),
             reason: total.omission.clone(),
         },
-        Some(sum) => Evaluation { value: Some(Value::F64(sum)), ..rate },
+        Some(sum) => Evaluation {
+            value: Some(Value::F64(sum)),
+            ..rate
+        },
         None => {
             let reason = "the previous total is being read from the history".to_owned();
-            Evaluation { value: None, quality: Quality::Bad(BadReason::NotYetRead), reason: Some(reason) }
+            Evaluation {
+                value: None,
+                quality: Quality::Bad(BadReason::NotYetRead),
+                reason: Some(reason),
+            }
         }
     }
 }
@@ -317,14 +440,31 @@ fn seconds(time: Timestamp) -> f64 {
     time.0 as f64 / 1e9
 }
 
-/// Returns the result of a computed tag as the input of another one. The tag's `valid` range applies, as it does in the bus.
+/// Returns the result of a computed tag as the input of another one. The tag's `valid` range
+/// applies, as it does in the bus.
 fn as_input(outcome: Outcome, spec: &TagSpec) -> Input {
     let Evaluation { value, quality, .. } = outcome.evaluation;
     let number = value.as_ref().and_then(Value::as_f64);
-    let is_outside = spec.valid.zip(number).is_some_and(|(Limits { min, max }, number)| number < min || number > max);
-    let quality = if is_outside { Quality::Uncertain(UncertainReason::OutOfRange) } else { quality };
-    let age = if value.is_some() { outcome.input_age } else { Duration::MAX };
-    Input { value, unit: spec.unit.clone(), quality, age }
+    let is_outside = spec
+        .valid
+        .zip(number)
+        .is_some_and(|(Limits { min, max }, number)| number < min || number > max);
+    let quality = if is_outside {
+        Quality::Uncertain(UncertainReason::OutOfRange)
+    } else {
+        quality
+    };
+    let age = if value.is_some() {
+        outcome.input_age
+    } else {
+        Duration::MAX
+    };
+    Input {
+        value,
+        unit: spec.unit.clone(),
+        quality,
+        age,
+    }
 }
 
 /// The inputs of one evaluation.
@@ -339,38 +479,66 @@ struct Snapshot<'a> {
 
 impl Snapshot<'_> {
     fn reading(&self, tag: &TagPath) -> Option<&(Input, Timestamp)> {
-        self.readings.get(self.compiled.formula.tags().binary_search(tag).ok()?)?.as_ref()
+        self.readings
+            .get(self.compiled.formula.tags().binary_search(tag).ok()?)?
+            .as_ref()
     }
 }
 
 impl Inputs for Snapshot<'_> {
     fn input(&self, tag: &TagPath) -> Option<Input> {
         let (input, _) = self.reading(tag)?;
-        if matches!(input.quality, Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)) {
+        if matches!(
+            input.quality,
+            Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
+        ) {
             self.input_age.set(self.input_age.get().max(input.age));
         }
         Some(input.clone())
     }
 
     fn window(&self, window: &Window) -> Result<f64, (BadReason, String)> {
-        let found = self.compiled.formula.windows().iter().zip(&self.compiled.windows).find(|(other, _)| *other == window);
+        let found = self
+            .compiled
+            .formula
+            .windows()
+            .iter()
+            .zip(&self.compiled.windows)
+            .find(|(other, _)| *other == window);
         let (Some((_, shared)), Some((_, time))) = (found, self.reading(&window.tag)) else {
-            return Err((BadReason::Configuration, format!("there is no window over {}", window.tag)));
+            return Err((
+                BadReason::Configuration,
+                format!("there is no window over {}", window.tag),
+            ));
         };
         let state = shared.lock();
-        let end = state.readings.last().filter(|_| !self.is_poll).map_or(seconds(*time), |last| last.time);
+        let end = state
+            .readings
+            .last()
+            .filter(|_| !self.is_poll)
+            .map_or(seconds(*time), |last| last.time);
         match (state.readings.statistics(end), window.statistic) {
             (Ok(statistics), Statistic::Mean) => Ok(statistics.mean()),
             (Ok(statistics), Statistic::Rate) => Ok(statistics.slope()),
             (Ok(statistics), Statistic::CounterRate) => Ok(statistics.counter_rate()),
             (Ok(statistics), Statistic::Min) => Ok(statistics.min),
             (Ok(statistics), Statistic::Max) => Ok(statistics.max),
-            (Err(_), _) if state.refills == 0 && (state.is_refilling || !self.is_poll) => {
-                Err((BadReason::NotYetRead, format!("the window over {} is being read from the history", window.tag)))
-            }
+            (Err(_), _) if state.refills == 0 && (state.is_refilling || !self.is_poll) => Err((
+                BadReason::NotYetRead,
+                format!(
+                    "the window over {} is being read from the history",
+                    window.tag
+                ),
+            )),
             (Err(coverage), _) => {
                 let percent = (coverage * 100.0).floor();
-                Err((BadReason::NoValue, format!("the window over {} is not full: {percent} % of it has good readings", window.tag)))
+                Err((
+                    BadReason::NoValue,
+                    format!(
+                        "the window over {} is not full: {percent} % of it has good readings",
+                        window.tag
+                    ),
+                ))
             }
         }
     }

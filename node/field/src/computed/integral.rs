@@ -1,15 +1,18 @@
 //! The running total of an integral. The time is passed in.
 //!
-//! A new owner adds up from its first reading on, but shows no value until it has found the previous total. A total that lacks
-//! a period has an *omission* until it is reset or an operator accepts it.
+//! A new owner adds up from its first reading on, but shows no value until it has found the
+//! previous total. A total that lacks a period has an *omission* until it is reset or an operator
+//! accepts it.
 
 use labkeeper_history::csv::format_time;
 use labkeeper_model::Timestamp;
 use std::time::Duration;
 
-/// The longest outage that is interpolated, in seconds. A segment has a new owner within this time (A21).
+/// The longest outage that is interpolated, in seconds. A segment has a new owner within this time
+/// (A21).
 const OUTAGE_S_MAX: f64 = 10.0;
-/// How much earlier than its owner a history can end, in seconds. Without new samples, an owner writes a record at this interval.
+/// How much earlier than its owner a history can end, in seconds. Without new samples, an owner
+/// writes a record at this interval.
 const RECORD_INTERVAL_S: f64 = 10.0;
 
 /// The last known value of an integral's tag.
@@ -24,7 +27,12 @@ pub(super) struct PreviousTotal {
 
 impl PreviousTotal {
     pub(super) const fn good(date: Timestamp, value: f64) -> Self {
-        Self { date, value, held_until: date, is_uncertain: false }
+        Self {
+            date,
+            value,
+            held_until: date,
+            is_uncertain: false,
+        }
     }
 }
 
@@ -55,7 +63,8 @@ impl Total {
         self.join_max = 1.5 * poll.as_secs_f64() + OUTAGE_S_MAX;
     }
 
-    /// Adds a reading of the increase per second, by the trapezoidal rule. `seconds` comes from a clock that is never set.
+    /// Adds a reading of the increase per second, by the trapezoidal rule. `seconds` comes from a
+    /// clock that is never set.
     pub(super) fn add(&mut self, rate: f64, seconds: f64, date: Timestamp) {
         self.first.get_or_insert((date, rate));
         self.join_previous();
@@ -77,8 +86,12 @@ impl Total {
     }
 
     fn join_previous(&mut self) {
-        let Some((first, rate)) = self.first else { return };
-        let Some(previous) = self.previous.take() else { return };
+        let Some((first, rate)) = self.first else {
+            return;
+        };
+        let Some(previous) = self.previous.take() else {
+            return;
+        };
         let outage = first.saturating_since(previous.held_until).as_secs_f64();
         // A constant total is rarely recorded, so its date does not show when the outage began.
         let is_at_rest = rate == 0.0 && outage <= self.join_max + RECORD_INTERVAL_S;
@@ -88,15 +101,23 @@ impl Total {
     }
 
     fn omit(&mut self, seconds: f64, end: Timestamp) {
-        let others = if self.omission.is_some() { ", and an earlier period" } else { "" };
-        self.omission = Some(format!("the total lacks the {seconds:.0} s before {}{others}", format_time(end.as_millis())));
+        let others = if self.omission.is_some() {
+            ", and an earlier period"
+        } else {
+            ""
+        };
+        self.omission = Some(format!(
+            "the total lacks the {seconds:.0} s before {}{others}",
+            format_time(end.as_millis())
+        ));
     }
 
     pub(super) fn reset(&mut self) {
         (self.sum, self.is_complete, self.omission, self.previous) = (0.0, true, None, None);
     }
 
-    /// Adds the previous total, and the increase between its date and the first reading. `None` means that none was found.
+    /// Adds the previous total, and the increase between its date and the first reading. `None`
+    /// means that none was found.
     pub(super) fn resume(&mut self, previous: Option<PreviousTotal>) {
         if std::mem::replace(&mut self.is_complete, true) {
             return;
@@ -104,7 +125,8 @@ impl Total {
         if previous.is_some_and(|previous| previous.is_uncertain) {
             self.omission = Some("the total continues from an uncertain value".into());
         } else if previous.is_none() && self.expects_previous {
-            self.omission = Some("the total has started at 0, because no running node has its history".into());
+            self.omission =
+                Some("the total has started at 0, because no running node has its history".into());
         }
         self.sum += previous.map_or(0.0, |previous| previous.value);
         self.previous = previous;
@@ -124,7 +146,13 @@ mod tests {
     fn total(seconds: &[i32]) -> Total {
         let mut total = Total::default();
         total.set_poll(Duration::from_secs(1));
-        seconds.iter().for_each(|second| total.add(2.0, f64::from(*second), Timestamp::from_millis(i64::from(*second) * 1_000)));
+        seconds.iter().for_each(|second| {
+            total.add(
+                2.0,
+                f64::from(*second),
+                Timestamp::from_millis(i64::from(*second) * 1_000),
+            )
+        });
         total
     }
 
@@ -133,7 +161,10 @@ mod tests {
         for (recorded_ms, expected) in [(97_000, 508.0), (10_000, 502.0)] {
             let mut total = total(&[100, 101, 200]);
             assert_eq!(total.value(), None, "a partial total is not shown");
-            total.resume(Some(PreviousTotal::good(Timestamp::from_millis(recorded_ms), 500.0)));
+            total.resume(Some(PreviousTotal::good(
+                Timestamp::from_millis(recorded_ms),
+                500.0,
+            )));
             assert_eq!(total.value(), Some(expected));
         }
     }
@@ -145,12 +176,26 @@ mod tests {
             (101, Some(at(97_000)), false),
             (200, Some(at(97_000)), true),
             (101, Some(at(10_000)), true),
-            (101, Some(PreviousTotal { is_uncertain: true, ..at(97_000) }), true),
+            (
+                101,
+                Some(PreviousTotal {
+                    is_uncertain: true,
+                    ..at(97_000)
+                }),
+                true,
+            ),
             (101, None, true),
         ] {
-            let mut total = Total { expects_previous: true, ..total(&[100, second]) };
+            let mut total = Total {
+                expects_previous: true,
+                ..total(&[100, second])
+            };
             total.resume(previous);
-            assert_eq!(total.omission.is_some(), has_omission, "{second}, {previous:?}");
+            assert_eq!(
+                total.omission.is_some(),
+                has_omission,
+                "{second}, {previous:?}"
+            );
             total.reset();
             assert_eq!(total.omission, None);
         }

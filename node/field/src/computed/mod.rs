@@ -1,4 +1,5 @@
-//! Computed tags at the owner of their segment. A computed device is an ordinary bus, whose driver calls the calculator of this module.
+//! Computed tags at the owner of their segment. A computed device is an ordinary bus, whose driver
+//! calls the calculator of this module.
 //!
 //! ```text
 //!   own buses, relay ─► TagInputs ─► evaluator ─► bus ─► alarms, interlocks, history, latest samples
@@ -38,24 +39,37 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
 
-/// The maximum number of samples that are read for one window. It allows for a day at 20 Hz, and takes 35 MB during the query.
+/// The maximum number of samples that are read for one window. It allows for a day at 20 Hz, and
+/// takes 35 MB during the query.
 const REFILL_ROWS_MAX: usize = 2_000_000;
-/// One thread of the process refills windows at a time, so that a takeover leaves the other cores to control.
+/// One thread of the process refills windows at a time, so that a takeover leaves the other cores
+/// to control.
 static REFILL_THREAD: Semaphore = Semaphore::const_new(1);
-/// The latest windows and totals of each segment. Setting the time back starts a new epoch, and the history cannot refill them then.
+/// The latest windows and totals of each segment. Setting the time back starts a new epoch, and the
+/// history cannot refill them then.
 static LATEST_WINDOWS: Mutex<BTreeMap<String, (Windows, Totals)>> = Mutex::new(BTreeMap::new());
 
 /// Returns the tags that a computed tag reads directly. Any other tag has none.
 #[must_use]
 pub fn inputs_of(site: &SiteSpec, path: &TagPath) -> Vec<TagPath> {
-    let computed = site.tag(path).filter(|(_, tag)| tag.source.expression().is_some());
-    computed.and_then(|(_, tag)| Formula::new(tag, site).ok()).map(|formula| formula.tags().to_vec()).unwrap_or_default()
+    let computed = site
+        .tag(path)
+        .filter(|(_, tag)| tag.source.expression().is_some());
+    computed
+        .and_then(|(_, tag)| Formula::new(tag, site).ok())
+        .map(|formula| formula.tags().to_vec())
+        .unwrap_or_default()
 }
 
-/// Returns the segments whose history an owner of `segment` reads, to refill windows and to continue totals.
+/// Returns the segments whose history an owner of `segment` reads, to refill windows and to
+/// continue totals.
 pub(crate) fn history_needed_by(site: &SiteSpec, segment: &str) -> BTreeSet<String> {
     let evaluator = Evaluator::new(site, segment);
-    let tags = evaluator.windows.keys().map(|(tag, ..)| tag).chain(evaluator.totals.keys().map(|(tag, _)| tag));
+    let tags = evaluator
+        .windows
+        .keys()
+        .map(|(tag, ..)| tag)
+        .chain(evaluator.totals.keys().map(|(tag, _)| tag));
     tags.map(|tag| tag.segment().to_owned()).collect()
 }
 
@@ -74,7 +88,8 @@ struct State {
     compiled_in: Arc<SiteSpec>,
     /// For the tags of each device: the index in the evaluator, and the raw readings.
     devices: BTreeMap<String, Vec<(usize, Option<SharedReadings>)>>,
-    /// For each device, the tags that are evaluated at each change, with their indexes in the device.
+    /// For each device, the tags that are evaluated at each change, with their indexes in the
+    /// device.
     followed: BTreeMap<String, BTreeMap<TagPath, (usize, InputChanges)>>,
 }
 
@@ -82,20 +97,46 @@ impl State {
     /// Completes the change to a configuration that the evaluator has compiled.
     fn follow_inputs(&mut self, site: &Arc<SiteSpec>, inputs: &TagInputs) {
         let old = std::mem::replace(&mut self.compiled_in, Arc::clone(site));
-        let mut previous: BTreeMap<_, _> = std::mem::take(&mut self.followed).into_values().flatten().collect();
+        let mut previous: BTreeMap<_, _> = std::mem::take(&mut self.followed)
+            .into_values()
+            .flatten()
+            .collect();
         let paths: Vec<&TagPath> = self.evaluator.paths().collect();
         let Some(first) = paths.first() else { return };
         let mut latest = LATEST_WINDOWS.lock();
         latest.retain(|segment, _| site.segments.contains_key(segment.as_str()));
-        latest.insert(first.segment().to_owned(), (self.evaluator.windows.clone(), self.evaluator.totals.clone()));
+        latest.insert(
+            first.segment().to_owned(),
+            (
+                self.evaluator.windows.clone(),
+                self.evaluator.totals.clone(),
+            ),
+        );
         drop(latest);
-        let evaluated: BTreeSet<TagPath> = evaluated_inputs(site).into_iter().map(|(_, tag)| tag).collect();
-        for (tag, (index, _)) in self.devices.values().flat_map(|tags| tags.iter().enumerate()) {
+        let evaluated: BTreeSet<TagPath> = evaluated_inputs(site)
+            .into_iter()
+            .map(|(_, tag)| tag)
+            .collect();
+        for (tag, (index, _)) in self
+            .devices
+            .values()
+            .flat_map(|tags| tags.iter().enumerate())
+        {
             let path = paths[*index];
-            if evaluated.contains(path) && site.tag(path).is_some_and(|(_, spec)| !spec.on_request) {
+            if evaluated.contains(path) && site.tag(path).is_some_and(|(_, spec)| !spec.on_request)
+            {
                 let previous = previous.remove(path).map(|(_, changes)| changes);
-                let changes = InputChanges::follow(self.evaluator.sources_of(*index), inputs, site, previous, &old);
-                self.followed.entry(path.device().to_owned()).or_default().insert(path.clone(), (tag, changes));
+                let changes = InputChanges::follow(
+                    self.evaluator.sources_of(*index),
+                    inputs,
+                    site,
+                    previous,
+                    &old,
+                );
+                self.followed
+                    .entry(path.device().to_owned())
+                    .or_default()
+                    .insert(path.clone(), (tag, changes));
             }
         }
     }
@@ -103,33 +144,56 @@ impl State {
     fn index_tags(&mut self, raw_readings: &RawReadings) {
         self.devices.clear();
         for (index, path) in self.evaluator.paths().enumerate() {
-            self.devices.entry(path.device().to_owned()).or_default().push((index, raw_readings.tag(path)));
+            self.devices
+                .entry(path.device().to_owned())
+                .or_default()
+                .push((index, raw_readings.tag(path)));
         }
     }
 }
 
 impl SegmentCalculator {
     /// Creates the calculator of a segment whose buses store their readings in `raw_readings`.
-    pub(crate) fn new(context: &OwnerContext, site: &Arc<SiteSpec>, segment: &str, raw_readings: &Arc<RawReadings>) -> Arc<Self> {
+    pub(crate) fn new(
+        context: &OwnerContext,
+        site: &Arc<SiteSpec>,
+        segment: &str,
+        raw_readings: &Arc<RawReadings>,
+    ) -> Arc<Self> {
         let mut state = State {
             evaluator: Evaluator::new(site, segment),
             compiled_in: Arc::clone(site),
             devices: BTreeMap::new(),
             followed: BTreeMap::new(),
         };
-        if context.cluster.read(|machine| machine.has_kept_owner(segment)) {
-            (state.evaluator.windows, state.evaluator.totals) = LATEST_WINDOWS.lock().remove(segment).unwrap_or_default();
+        if context
+            .cluster
+            .read(|machine| machine.has_kept_owner(segment))
+        {
+            (state.evaluator.windows, state.evaluator.totals) =
+                LATEST_WINDOWS.lock().remove(segment).unwrap_or_default();
             state.evaluator.compile(site);
         }
         let had_owner = context.cluster.read(|machine| {
-            let grant = machine.takeovers().rfind(|takeover| takeover.segment == segment);
+            let grant = machine
+                .takeovers()
+                .rfind(|takeover| takeover.segment == segment);
             let is_restored = machine.first_site_id() != machine.site_id();
             is_restored || grant.is_some_and(|grant| grant.cause != TakeoverCause::FirstOwner)
         });
-        state.evaluator.totals.values().for_each(|total| total.lock().expects_previous = had_owner);
+        state
+            .evaluator
+            .totals
+            .values()
+            .for_each(|total| total.lock().expects_previous = had_owner);
         state.index_tags(raw_readings);
-        let inputs =
-            TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), Arc::clone(raw_readings));
+        let inputs = TagInputs::new(
+            context.me,
+            context.cluster.clone(),
+            context.latest.clone(),
+            context.peers.clone(),
+            Arc::clone(raw_readings),
+        );
         state.follow_inputs(site, &inputs);
         let (cluster, recorder) = (context.cluster.clone(), Arc::clone(&context.recorder));
         let previous_totals = PreviousTotals {
@@ -139,34 +203,64 @@ impl SegmentCalculator {
             latest: context.latest.clone(),
             peers: context.peers.clone(),
         };
-        Arc::new(Self { cluster, recorder, inputs, previous_totals, state: Mutex::new(state) })
+        Arc::new(Self {
+            cluster,
+            recorder,
+            inputs,
+            previous_totals,
+            state: Mutex::new(state),
+        })
     }
 
     /// Changes to the computed tags of a new configuration, which `raw_readings` must already have.
-    pub(crate) fn reconfigure(&self, site: &Arc<SiteSpec>, segment: &str, raw_readings: &RawReadings) {
+    pub(crate) fn reconfigure(
+        &self,
+        site: &Arc<SiteSpec>,
+        segment: &str,
+        raw_readings: &RawReadings,
+    ) {
         let mut state = self.state.lock();
         state.evaluator.set_tags(site, segment);
         state.index_tags(raw_readings);
         state.follow_inputs(site, &self.inputs);
     }
 
-    /// Sets `system/total-incomplete/DEVICE`. An acknowledgement accepts the omissions in the alarm's text. Newer ones raise it again.
+    /// Sets `system/total-incomplete/DEVICE`. An acknowledgement accepts the omissions in the
+    /// alarm's text. Newer ones raise it again.
     pub(crate) fn update_total_alarm(&self, segment: &str, device: &Name, alarms: &OwnerAlarms) {
         let (state, kind) = (self.state.lock(), OwnerAlarm::TotalIncomplete);
-        let totals = || state.evaluator.totals.iter().filter(|((tag, _), _)| tag.device() == device.as_str());
-        let omissions: Vec<String> =
-            totals().filter_map(|((tag, _), total)| total.lock().omission.clone().map(|omission| format!("{tag}: {omission}"))).collect();
+        let totals = || {
+            state
+                .evaluator
+                .totals
+                .iter()
+                .filter(|((tag, _), _)| tag.device() == device.as_str())
+        };
+        let omissions: Vec<String> = totals()
+            .filter_map(|((tag, _), total)| {
+                total
+                    .lock()
+                    .omission
+                    .clone()
+                    .map(|omission| format!("{tag}: {omission}"))
+            })
+            .collect();
         let text = (!omissions.is_empty()).then(|| omissions.join("; "));
         let (is_acknowledged, is_shown) = self.cluster.read(|machine| {
             (
                 machine.is_owner_alarm_acknowledged(kind, device),
-                machine.owner_alarm_change(segment, kind, device, text.as_deref()).is_none(),
+                machine
+                    .owner_alarm_change(segment, kind, device, text.as_deref())
+                    .is_none(),
             )
         });
         if is_acknowledged && is_shown {
             totals().for_each(|(_, total)| total.lock().omission = None);
         }
-        if is_acknowledged || text.is_some() || totals().all(|(_, total)| total.lock().value().is_some()) {
+        if is_acknowledged
+            || text.is_some()
+            || totals().all(|(_, total)| total.lock().value().is_some())
+        {
             alarms.set(kind, device, text.filter(|_| !is_acknowledged));
         }
     }
@@ -189,8 +283,12 @@ impl SegmentCalculator {
         let recorder = Arc::clone(&self.recorder);
         tokio::spawn(async move {
             let _thread = REFILL_THREAD.acquire().await;
-            let refill_all =
-                move || windows.iter().filter_map(Weak::upgrade).for_each(|window| refill_window(&window, &cluster, &recorder));
+            let refill_all = move || {
+                windows
+                    .iter()
+                    .filter_map(Weak::upgrade)
+                    .for_each(|window| refill_window(&window, &cluster, &recorder))
+            };
             if let Err(error) = tokio::task::spawn_blocking(refill_all).await {
                 tracing::warn!(%error, "windows of computed tags were not refilled from the history");
             }
@@ -209,14 +307,37 @@ fn refill_window(shared: &Mutex<InputWindow>, cluster: &Cluster, recorder: &Reco
     if let Some(current) = current {
         let (epoch, owner) = cluster.read(|machine| {
             let ownership = machine.ownership(tag.segment());
-            (ownership.epoch, ownership.owner.map(|owner| machine.node_name(owner)).unwrap_or_default())
+            (
+                ownership.epoch,
+                ownership
+                    .owner
+                    .map(|owner| machine.node_name(owner))
+                    .unwrap_or_default(),
+            )
         });
-        let context = QueryContext { now_ms: clock::now().as_millis(), epoch, owner, ..QueryContext::default() };
-        let [from_ms, to_ms] = [current.time - window.length(), current.time].map(|seconds| (seconds * 1e3) as i64);
-        let options = QueryOptions { rows_max: REFILL_ROWS_MAX, interval_ms: 0 };
-        match recorder.query(&Series::readings(tag.clone()), from_ms, to_ms, &context, options) {
+        let context = QueryContext {
+            now_ms: clock::now().as_millis(),
+            epoch,
+            owner,
+            ..QueryContext::default()
+        };
+        let [from_ms, to_ms] =
+            [current.time - window.length(), current.time].map(|seconds| (seconds * 1e3) as i64);
+        let options = QueryOptions {
+            rows_max: REFILL_ROWS_MAX,
+            interval_ms: 0,
+        };
+        match recorder.query(
+            &Series::readings(tag.clone()),
+            from_ms,
+            to_ms,
+            &context,
+            options,
+        ) {
             Ok(history) => refill::fill(&mut window, &history, &unit, current),
-            Err(_) => tracing::warn!(%tag, "a window has too many recorded samples to be refilled, so it fills from new readings"),
+            Err(_) => {
+                tracing::warn!(%tag, "a window has too many recorded samples to be refilled, so it fills from new readings")
+            }
         }
     }
     shared.lock().finish_refill(window);
@@ -236,16 +357,30 @@ impl Calculator for SegmentCalculator {
     fn take_changes(&self, device: &Name) -> (Vec<(usize, Reading)>, Vec<usize>) {
         let (state, now) = (self.current_state(), clock::boot());
         let (mut changes, mut dropped) = (vec![], vec![]);
-        for (tag, inputs) in state.followed.get(device.as_str()).into_iter().flat_map(BTreeMap::values) {
-            let (index, Some(raw)) = &state.devices[device.as_str()][*tag] else { continue };
-            let (outcomes, is_incomplete) = inputs.evaluate(&state.evaluator, *index, &self.inputs, now);
+        for (tag, inputs) in state
+            .followed
+            .get(device.as_str())
+            .into_iter()
+            .flat_map(BTreeMap::values)
+        {
+            let (index, Some(raw)) = &state.devices[device.as_str()][*tag] else {
+                continue;
+            };
+            let (outcomes, is_incomplete) =
+                inputs.evaluate(&state.evaluator, *index, &self.inputs, now);
             if is_incomplete {
                 dropped.push(*tag);
             }
-            let Some((_, newest)) = outcomes.last() else { continue };
+            let Some((_, newest)) = outcomes.last() else {
+                continue;
+            };
             let mut raw = raw.lock();
             raw.readings.set_input_age(newest.input_age);
-            let mut shown = raw.readings.last.as_ref().map(|last| (last.sample.value.clone(), last.sample.quality));
+            let mut shown = raw
+                .readings
+                .last
+                .as_ref()
+                .map(|last| (last.sample.value.clone(), last.sample.quality));
             for (at, outcome) in outcomes {
                 let result = Some((outcome.evaluation.value.clone(), outcome.evaluation.quality));
                 if result != shown {
@@ -255,13 +390,23 @@ impl Calculator for SegmentCalculator {
             }
         }
         changes.sort_by_key(|(at, ..)| *at);
-        (changes.into_iter().map(|(_, tag, reading)| (tag, reading)).collect(), dropped)
+        (
+            changes
+                .into_iter()
+                .map(|(_, tag, reading)| (tag, reading))
+                .collect(),
+            dropped,
+        )
     }
 
     fn evaluate(&self, device: &Name, tags: &[usize]) -> Vec<Reading> {
         let state = self.current_state();
-        let State { evaluator, devices, .. } = &*state;
-        let Some(device_tags) = devices.get(device.as_str()) else { return vec![] };
+        let State {
+            evaluator, devices, ..
+        } = &*state;
+        let Some(device_tags) = devices.get(device.as_str()) else {
+            return vec![];
+        };
         let mut round = Round::new(&self.inputs, clock::now());
         round.boot = Some(clock::boot());
         let mut readings = Vec::with_capacity(tags.len());
@@ -274,7 +419,11 @@ impl Calculator for SegmentCalculator {
             readings.push(to_reading(outcome));
         }
         for (tag, total) in &round.new_totals {
-            tokio::spawn(self.previous_totals.clone().resume(tag.clone(), Arc::downgrade(total)));
+            tokio::spawn(
+                self.previous_totals
+                    .clone()
+                    .resume(tag.clone(), Arc::downgrade(total)),
+            );
         }
         if !round.refills.is_empty() {
             self.start_refill(&round.refills);
@@ -283,12 +432,31 @@ impl Calculator for SegmentCalculator {
     }
 }
 
-fn to_reading(Outcome { evaluation, keeps_last_good, .. }: Outcome) -> Reading {
+fn to_reading(
+    Outcome {
+        evaluation,
+        keeps_last_good,
+        ..
+    }: Outcome,
+) -> Reading {
     match evaluation {
-        Evaluation { value: Some(value), quality: Quality::Good, .. } => Reading::Value(value),
-        Evaluation { value, quality, reason } => {
+        Evaluation {
+            value: Some(value),
+            quality: Quality::Good,
+            ..
+        } => Reading::Value(value),
+        Evaluation {
+            value,
+            quality,
+            reason,
+        } => {
             let message = reason.unwrap_or_else(|| "an input is outside its valid range".into());
-            Reading::Degraded { value, quality, message, keeps_last_good }
+            Reading::Degraded {
+                value,
+                quality,
+                message,
+                keeps_last_good,
+            }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Finds the total from which an integral continues: the last value of its tag, from the history or from the previous owner's relay.
+//! Finds the total from which an integral continues: the last value of its tag, from the history or
+//! from the previous owner's relay.
 
 use super::REFILL_ROWS_MAX;
 use super::integral::{PreviousTotal, Total};
@@ -17,13 +18,16 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// How often a search checks whether the history has arrived. A new owner's first poll waits for four such intervals.
+/// How often a search checks whether the history has arrived. A new owner's first poll waits for
+/// four such intervals.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// A relayed value of at most this age is the previous owner's last one, because a takeover ends within it (A21).
+/// A relayed value of at most this age is the previous owner's last one, because a takeover ends
+/// within it (A21).
 const RELAYED_AGE_MAX: Duration = Duration::from_secs(10);
 /// The first query spans two default recording intervals, which is enough after a takeover.
 const FIRST_SPAN_MS: i64 = 120_000;
-/// The search also covers a day after now, because the clock of the previous owner may have been ahead.
+/// The search also covers a day after now, because the clock of the previous owner may have been
+/// ahead.
 const FUTURE_MS: i64 = 86_400_000;
 /// One search runs at a time, so that a takeover leaves the other cores to control.
 static SEARCH_THREAD: Semaphore = Semaphore::const_new(1);
@@ -44,13 +48,22 @@ pub(super) struct PreviousTotals {
 impl PreviousTotals {
     /// Resumes a total once the history is available. Ends early if the total is dropped.
     pub(super) async fn resume(self, tag: TagPath, total: Weak<Mutex<Total>>) {
-        let relayed = self.latest.last_good(&tag).and_then(|sample| Some((sample.time, sample.value?.as_f64()?)));
-        let is_recent = relayed.is_some_and(|(date, _)| clock::now().saturating_since(date) <= RELAYED_AGE_MAX);
+        let relayed = self
+            .latest
+            .last_good(&tag)
+            .and_then(|sample| Some((sample.time, sample.value?.as_f64()?)));
+        let is_recent =
+            relayed.is_some_and(|(date, _)| clock::now().saturating_since(date) <= RELAYED_AGE_MAX);
         while total.strong_count() > 0 {
             let thread = SEARCH_THREAD.acquire().await;
             let (sources, tag) = (self.clone(), tag.clone());
-            let search = move || (is_recent || sources.has_caught_up(tag.segment())).then(|| sources.find(&tag, relayed));
-            if let (Ok(Some(previous)), Some(total)) = (tokio::task::spawn_blocking(search).await, total.upgrade()) {
+            let search = move || {
+                (is_recent || sources.has_caught_up(tag.segment()))
+                    .then(|| sources.find(&tag, relayed))
+            };
+            if let (Ok(Some(previous)), Some(total)) =
+                (tokio::task::spawn_blocking(search).await, total.upgrade())
+            {
                 total.lock().resume(previous);
                 return;
             }
@@ -59,48 +72,90 @@ impl PreviousTotals {
         }
     }
 
-    /// Returns whether the history is open, and no reachable node has more records of the segment's earlier owners.
+    /// Returns whether the history is open, and no reachable node has more records of the segment's
+    /// earlier owners.
     fn has_caught_up(&self, segment: &str) -> bool {
-        let (epoch, nodes) =
-            self.cluster.read(|machine| (machine.ownership(segment).epoch, machine.nodes().keys().copied().collect::<Vec<_>>()));
+        let (epoch, nodes) = self.cluster.read(|machine| {
+            (
+                machine.ownership(segment).epoch,
+                machine.nodes().keys().copied().collect::<Vec<_>>(),
+            )
+        });
         let local = self.recorder.positions();
         let has_no_more = |node: NodeId| {
-            let Some(state) = self.peers.state(node) else { return self.peers.is_unreached(node) };
-            let mut earlier =
-                positions_from_wire(&state.history).into_iter().filter(|(stream, _)| stream.segment == segment && stream.epoch < epoch);
+            let Some(state) = self.peers.state(node) else {
+                return self.peers.is_unreached(node);
+            };
+            let mut earlier = positions_from_wire(&state.history)
+                .into_iter()
+                .filter(|(stream, _)| stream.segment == segment && stream.epoch < epoch);
             earlier.all(|(stream, next)| local.get(&stream).is_some_and(|local| *local >= next))
         };
-        self.recorder.is_readable() && nodes.into_iter().filter(|node| *node != self.me).all(has_no_more)
+        self.recorder.is_readable()
+            && nodes
+                .into_iter()
+                .filter(|node| *node != self.me)
+                .all(has_no_more)
     }
 
     fn find(&self, tag: &TagPath, relayed: Option<(Timestamp, f64)>) -> Option<PreviousTotal> {
-        let spec = self.cluster.read(|machine| machine.site().tag(tag).map(|(_, spec)| spec.clone()))?;
+        let spec = self
+            .cluster
+            .read(|machine| machine.site().tag(tag).map(|(_, spec)| spec.clone()))?;
         let unit = Unit::new(&spec.unit);
         let under_former_name = || {
             let found = spec.was.iter().filter_map(|former| {
                 let (total, former_unit) = self.last_recorded(&former.tag)?;
-                Some(
-                    former
-                        .factor
-                        .map_or((total, former_unit), |factor| (PreviousTotal { value: total.value * factor, ..total }, unit.clone())),
-                )
+                Some(former.factor.map_or((total, former_unit), |factor| {
+                    (
+                        PreviousTotal {
+                            value: total.value * factor,
+                            ..total
+                        },
+                        unit.clone(),
+                    )
+                }))
             });
             found.max_by_key(|(total, _)| total.date.0)
         };
-        newest(self.last_recorded(tag).or_else(under_former_name), relayed, &unit)
+        newest(
+            self.last_recorded(tag).or_else(under_former_name),
+            relayed,
+            &unit,
+        )
     }
 
     /// Searches the history backwards, in growing steps.
     fn last_recorded(&self, tag: &TagPath) -> Option<Recorded> {
         let now_ms = clock::now().as_millis();
-        let context = QueryContext { now_ms: now_ms + FUTURE_MS, ..QueryContext::default() };
-        let options = QueryOptions { rows_max: REFILL_ROWS_MAX, interval_ms: 0 };
+        let context = QueryContext {
+            now_ms: now_ms + FUTURE_MS,
+            ..QueryContext::default()
+        };
+        let options = QueryOptions {
+            rows_max: REFILL_ROWS_MAX,
+            interval_ms: 0,
+        };
         let (mut from_ms, mut to_ms) = (now_ms - FIRST_SPAN_MS, context.now_ms);
         while self.recorder.is_readable() && to_ms > 0 && from_ms < to_ms {
-            match self.recorder.query(&Series::readings(tag.clone()), from_ms, to_ms, &context, options).map(|history| last_value(&history))
+            match self
+                .recorder
+                .query(
+                    &Series::readings(tag.clone()),
+                    from_ms,
+                    to_ms,
+                    &context,
+                    options,
+                )
+                .map(|history| last_value(&history))
             {
                 Ok(Some(found)) => return Some(found),
-                Ok(None) => (from_ms, to_ms) = ((from_ms - (now_ms - from_ms).abs() - FIRST_SPAN_MS).max(0), from_ms),
+                Ok(None) => {
+                    (from_ms, to_ms) = (
+                        (from_ms - (now_ms - from_ms).abs() - FIRST_SPAN_MS).max(0),
+                        from_ms,
+                    )
+                }
                 Err(_) => from_ms += (to_ms - from_ms + 1) / 2,
             }
         }
@@ -111,25 +166,62 @@ impl PreviousTotals {
 fn last_value(history: &QueryResult) -> Option<Recorded> {
     history.runs.iter().rev().find_map(|run| {
         let rows = &run.rows;
-        let is_uncertain = |row: usize| rows.quality_byte[row].quality() == Quality::Uncertain(UncertainReason::Source);
-        let is_usable =
-            |row: usize| matches!(rows.quality_byte[row].quality(), Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange));
-        let row = (0..rows.len()).rfind(|row| rows.value[*row].is_finite() && (is_usable(*row) || is_uncertain(*row)))?;
+        let is_uncertain = |row: usize| {
+            rows.quality_byte[row].quality() == Quality::Uncertain(UncertainReason::Source)
+        };
+        let is_usable = |row: usize| {
+            matches!(
+                rows.quality_byte[row].quality(),
+                Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
+            )
+        };
+        let row = (0..rows.len())
+            .rfind(|row| rows.value[*row].is_finite() && (is_usable(*row) || is_uncertain(*row)))?;
         let time_ms = rows.time_ms[row];
-        let gaps = history.gaps.iter().filter(|gap| gap.to_ms > time_ms).map(|gap| gap.from_ms.max(time_ms));
-        let until_ms = gaps.chain(rows.time_ms.get(row + 1).copied()).min().unwrap_or(time_ms);
+        let gaps = history
+            .gaps
+            .iter()
+            .filter(|gap| gap.to_ms > time_ms)
+            .map(|gap| gap.from_ms.max(time_ms));
+        let until_ms = gaps
+            .chain(rows.time_ms.get(row + 1).copied())
+            .min()
+            .unwrap_or(time_ms);
         let [date, held_until] = [time_ms, until_ms].map(Timestamp::from_millis);
-        Some((PreviousTotal { date, value: rows.value[row], held_until, is_uncertain: is_uncertain(row) }, Unit::new(&run.unit)))
+        Some((
+            PreviousTotal {
+                date,
+                value: rows.value[row],
+                held_until,
+                is_uncertain: is_uncertain(row),
+            },
+            Unit::new(&run.unit),
+        ))
     })
 }
 
-/// Returns the newer of two totals in `unit`. A relayed value has no unit, so it counts only if the unit has not changed.
-fn newest(recorded: Option<Recorded>, relayed: Option<(Timestamp, f64)>, unit: &Unit) -> Option<PreviousTotal> {
+/// Returns the newer of two totals in `unit`. A relayed value has no unit, so it counts only if the
+/// unit has not changed.
+fn newest(
+    recorded: Option<Recorded>,
+    relayed: Option<(Timestamp, f64)>,
+    unit: &Unit,
+) -> Option<PreviousTotal> {
     let relayed = relayed.map(|(date, value)| PreviousTotal::good(date, value));
-    let Some((total, recorded_unit)) = recorded else { return relayed };
-    match relayed.filter(|relayed| relayed.date.as_millis() > total.date.as_millis() && recorded_unit == *unit) {
-        Some(newer) => Some(PreviousTotal { held_until: newer.date.max(total.held_until), ..newer }),
-        None => Some(PreviousTotal { value: recorded_unit.convert_amount(total.value, unit)?, ..total }),
+    let Some((total, recorded_unit)) = recorded else {
+        return relayed;
+    };
+    match relayed.filter(|relayed| {
+        relayed.date.as_millis() > total.date.as_millis() && recorded_unit == *unit
+    }) {
+        Some(newer) => Some(PreviousTotal {
+            held_until: newer.date.max(total.held_until),
+            ..newer
+        }),
+        None => Some(PreviousTotal {
+            value: recorded_unit.convert_amount(total.value, unit)?,
+            ..total
+        }),
     }
 }
 
@@ -140,9 +232,25 @@ mod tests {
     #[test]
     fn total_continues_from_the_newest_value_in_the_current_unit() {
         let total = |relayed_at, unit: &str| {
-            let recorded = (PreviousTotal::good(Timestamp::from_millis(5), 2.0), Unit::new("kWh"));
-            newest(Some(recorded), Some((Timestamp::from_millis(relayed_at), 3.0)), &Unit::new(unit)).map(|total| total.value)
+            let recorded = (
+                PreviousTotal::good(Timestamp::from_millis(5), 2.0),
+                Unit::new("kWh"),
+            );
+            newest(
+                Some(recorded),
+                Some((Timestamp::from_millis(relayed_at), 3.0)),
+                &Unit::new(unit),
+            )
+            .map(|total| total.value)
         };
-        assert_eq!([total(4, "kWh"), total(6, "kWh"), total(6, "Wh"), total(6, "l")], [Some(2.0), Some(3.0), Some(2_000.0), None]);
+        assert_eq!(
+            [
+                total(4, "kWh"),
+                total(6, "kWh"),
+                total(6, "Wh"),
+                total(6, "l")
+            ],
+            [Some(2.0), Some(3.0), Some(2_000.0), None]
+        );
     }
 }

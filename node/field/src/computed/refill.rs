@@ -1,11 +1,13 @@
-//! Builds a window from the history of its tag, so that a new owner has a result at once. Does no I/O.
+//! Builds a window from the history of its tag, so that a new owner has a result at once. Does no
+//! I/O.
 
 use super::window::{Point, SlidingWindow};
 use labkeeper_history::query::QueryResult;
 use labkeeper_model::Quality;
 
-/// How long a recorded value counts as unchanged at most, in seconds. It is twice the longest recording interval. A tag that is not read in
-/// time gets a stale sample, and other missing data is a gap, so this only limits the effect of a history without either.
+/// How long a recorded value counts as unchanged at most, in seconds. It is twice the longest
+/// recording interval. A tag that is not read in time gets a stale sample, and other missing data
+/// is a gap, so this only limits the effect of a history without either.
 const HELD_S_MAX: f64 = 2.0 * 3_600.0;
 
 fn seconds(time_ms: i64) -> f64 {
@@ -15,19 +17,41 @@ fn seconds(time_ms: i64) -> f64 {
 /// Fills an empty window with the good samples in `unit`, followed by the current reading.
 pub(super) fn fill(window: &mut SlidingWindow, history: &QueryResult, unit: &str, current: Point) {
     let rows = history.runs.iter().flat_map(|run| {
-        let columns = run.rows.time_ms.iter().zip(&run.rows.value).zip(&run.rows.quality_byte);
+        let columns = run
+            .rows
+            .time_ms
+            .iter()
+            .zip(&run.rows.value)
+            .zip(&run.rows.quality_byte);
         columns.map(move |((time_ms, value), quality)| {
-            let is_good = run.unit == unit && quality.quality() == Quality::Good && value.is_finite();
-            (Point { time: seconds(*time_ms), value: *value }, is_good)
+            let is_good =
+                run.unit == unit && quality.quality() == Quality::Good && value.is_finite();
+            (
+                Point {
+                    time: seconds(*time_ms),
+                    value: *value,
+                },
+                is_good,
+            )
         })
     });
-    // An unchanged value is recorded rarely. It is known to hold until the next gap, unless a sample that is not good comes first.
+    // An unchanged value is recorded rarely. It is known to hold until the next gap, unless a
+    // sample that is not good comes first.
     let mut held_until = 0.0;
-    for (point, is_good) in rows.take_while(|(point, _)| point.time < current.time).chain([(current, true)]) {
+    for (point, is_good) in rows
+        .take_while(|(point, _)| point.time < current.time)
+        .chain([(current, true)])
+    {
         if is_good {
             window.push_held(point, held_until);
-            let next_gap = history.gaps.get(history.gaps.partition_point(|gap| seconds(gap.to_ms) <= point.time));
-            held_until = next_gap.map_or(f64::INFINITY, |gap| seconds(gap.from_ms)).min(point.time + HELD_S_MAX);
+            let next_gap = history.gaps.get(
+                history
+                    .gaps
+                    .partition_point(|gap| seconds(gap.to_ms) <= point.time),
+            );
+            held_until = next_gap
+                .map_or(f64::INFINITY, |gap| seconds(gap.from_ms))
+                .min(point.time + HELD_S_MAX);
         } else {
             held_until = 0.0;
         }
@@ -44,25 +68,64 @@ mod tests {
     use labkeeper_model::{BadReason, Value};
     use std::time::Duration;
 
-    /// Returns the coverage in percent of a window from second 100 to 200. The samples are in kelvin, and a gap lasts until second 200.
+    /// Returns the coverage in percent of a window from second 100 to 200. The samples are in
+    /// kelvin, and a gap lasts until second 200.
     fn coverage(samples: &[(i64, Quality)], gap_from: i64, unit: &str) -> f64 {
         let mut rows = Rows::default();
         for (second, quality) in samples {
-            rows.push(second * 1_000, StoredValue::new(Some(&Value::F64(4.0)), *quality));
+            rows.push(
+                second * 1_000,
+                StoredValue::new(Some(&Value::F64(4.0)), *quality),
+            );
         }
-        let gap = Gap { from_ms: gap_from * 1_000, to_ms: 200_000, reason: GapReason::NoOwner, detail: String::new() };
-        let history = QueryResult { runs: vec![SampleRun { unit: "K".into(), kind: "f64".into(), rows }], gaps: vec![gap] };
+        let gap = Gap {
+            from_ms: gap_from * 1_000,
+            to_ms: 200_000,
+            reason: GapReason::NoOwner,
+            detail: String::new(),
+        };
+        let history = QueryResult {
+            runs: vec![SampleRun {
+                unit: "K".into(),
+                kind: "f64".into(),
+                rows,
+            }],
+            gaps: vec![gap],
+        };
         let mut window = SlidingWindow::new(Duration::from_secs(100), Duration::from_secs(1));
-        fill(&mut window, &history, unit, Point { time: 200.0, value: 4.0 });
+        fill(
+            &mut window,
+            &history,
+            unit,
+            Point {
+                time: 200.0,
+                value: 4.0,
+            },
+        );
         (window.coverage(200.0) * 100.0).round()
     }
 
     #[test]
     fn rarely_recorded_value_fills_the_window_except_for_long_gaps_and_bad_periods() {
         let good = [(90, Quality::Good), (150, Quality::Good)];
-        assert_eq!(coverage(&good, 197, "K"), 100.0, "a takeover is interpolated");
+        assert_eq!(
+            coverage(&good, 197, "K"),
+            100.0,
+            "a takeover is interpolated"
+        );
         assert_eq!(coverage(&good, 170, "K"), 70.0);
-        assert_eq!(coverage(&[good[0], (91, Quality::Bad(BadReason::Timeout)), good[1]], 197, "K"), 50.0);
-        assert_eq!(coverage(&good, 197, "degC"), 0.0, "samples in another unit are not used");
+        assert_eq!(
+            coverage(
+                &[good[0], (91, Quality::Bad(BadReason::Timeout)), good[1]],
+                197,
+                "K"
+            ),
+            50.0
+        );
+        assert_eq!(
+            coverage(&good, 197, "degC"),
+            0.0,
+            "samples in another unit are not used"
+        );
     }
 }

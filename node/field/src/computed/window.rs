@@ -1,17 +1,22 @@
-//! A sliding window over the readings of one tag, for its mean, slope, extremes and increase. The time is passed in.
+//! A sliding window over the readings of one tag, for its mean, slope, extremes and increase. The
+//! time is passed in.
 //!
-//! Consecutive readings are joined by straight lines, and the statistics are taken over those lines. They therefore do not depend on
-//! how often the tag is read or recorded. The lines are merged into buckets, so a window of any length takes at most 11 kB.
+//! Consecutive readings are joined by straight lines, and the statistics are taken over those
+//! lines. They therefore do not depend on how often the tag is read or recorded. The lines are
+//! merged into buckets, so a window of any length takes at most 11 kB.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A bucket spans at most this fraction of the window. A reading may therefore count for 2 % longer than the window's length. Two adjacent
-/// buckets span more than one such fraction, so a window has at most 102 buckets.
+/// A bucket spans at most this fraction of the window. A reading may therefore count for 2 % longer
+/// than the window's length. Two adjacent buckets span more than one such fraction, so a window has
+/// at most 102 buckets.
 const BUCKET_FRACTION: f64 = 0.02;
-/// The part of a window that must have readings. The slope over 90 % of a window is about 17 % noisier than over all of it.
+/// The part of a window that must have readings. The slope over 90 % of a window is about 17 %
+/// noisier than over all of it.
 const COVERAGE_MIN: f64 = 0.9;
-/// The longest outage that is interpolated, in seconds. It covers a takeover, and the previous owner's last unreplicated second.
+/// The longest outage that is interpolated, in seconds. It covers a takeover, and the previous
+/// owner's last unreplicated second.
 const OUTAGE_S_MAX: f64 = 5.0;
 
 /// A reading. The time is in seconds.
@@ -21,8 +26,8 @@ pub(super) struct Point {
     pub(super) value: f64,
 }
 
-/// The integrals over some lines, relative to their means. In this form, a constant value has a slope of exactly 0, and a large offset
-/// costs no precision.
+/// The integrals over some lines, relative to their means. In this form, a constant value has a
+/// slope of exactly 0, and a large offset costs no precision.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Moments {
     /// The total duration of the lines, in seconds.
@@ -61,14 +66,24 @@ impl Moments {
             return;
         }
         let is_first = self.duration == 0.0;
-        self.min = if is_first { other.min } else { self.min.min(other.min) };
-        self.max = if is_first { other.max } else { self.max.max(other.max) };
+        self.min = if is_first {
+            other.min
+        } else {
+            self.min.min(other.min)
+        };
+        self.max = if is_first {
+            other.max
+        } else {
+            self.max.max(other.max)
+        };
         self.increase += other.increase * fraction;
         let share = added / (self.duration + added);
         let time_difference = other.mean_time - self.mean_time;
         let value_difference = other.mean_value - self.mean_value;
-        self.time_time += other.time_time * fraction + self.duration * share * time_difference * time_difference;
-        self.time_value += other.time_value * fraction + self.duration * share * time_difference * value_difference;
+        self.time_time +=
+            other.time_time * fraction + self.duration * share * time_difference * time_difference;
+        self.time_value += other.time_value * fraction
+            + self.duration * share * time_difference * value_difference;
         self.mean_time += share * time_difference;
         self.mean_value += share * value_difference;
         self.duration += added;
@@ -112,12 +127,22 @@ impl SlidingWindow {
     pub(super) fn new(length: Duration, poll: Duration) -> Self {
         let length = length.as_secs_f64();
         let join_max = 1.5 * poll.as_secs_f64() + OUTAGE_S_MAX.min(length / 2.0);
-        Self { length, join_max, buckets: VecDeque::new(), last: None }
+        Self {
+            length,
+            join_max,
+            buckets: VecDeque::new(),
+            last: None,
+        }
     }
 
     /// Returns a window with the same settings and no readings.
     pub(super) const fn emptied(&self) -> Self {
-        Self { length: self.length, join_max: self.join_max, buckets: VecDeque::new(), last: None }
+        Self {
+            length: self.length,
+            join_max: self.join_max,
+            buckets: VecDeque::new(),
+            last: None,
+        }
     }
 
     pub(super) const fn length(&self) -> f64 {
@@ -128,10 +153,13 @@ impl SlidingWindow {
         self.last
     }
 
-    /// Moves the readings with a correction of the site time, and returns its size. The next reading has the date `time`, and has arrived
-    /// `elapsed` seconds after the last one. A step that is small enough to be interpolated moves nothing.
+    /// Moves the readings with a correction of the site time, and returns its size. The next
+    /// reading has the date `time`, and has arrived `elapsed` seconds after the last one. A step
+    /// that is small enough to be interpolated moves nothing.
     pub(super) fn follow_time_step(&mut self, time: f64, elapsed: f64) -> f64 {
-        let Some(last) = &mut self.last else { return 0.0 };
+        let Some(last) = &mut self.last else {
+            return 0.0;
+        };
         let step = time - last.time - elapsed;
         let is_false_gap = (time - last.time).abs() > self.join_max && elapsed <= self.join_max;
         if !is_false_gap && step.abs() <= self.join_max {
@@ -146,12 +174,14 @@ impl SlidingWindow {
         step
     }
 
-    /// Adds a reading. A reading that is not newer than the last is ignored, unless the clock was set back, which empties the window.
+    /// Adds a reading. A reading that is not newer than the last is ignored, unless the clock was
+    /// set back, which empties the window.
     pub(super) fn push(&mut self, point: Point) {
         self.push_held(point, 0.0);
     }
 
-    /// Like [`Self::push`], where the last value is known to have stayed the same until `held_until`.
+    /// Like [`Self::push`], where the last value is known to have stayed the same until
+    /// `held_until`.
     pub(super) fn push_held(&mut self, point: Point, held_until: f64) {
         if let Some(mut last) = self.last {
             if point.time < last.time - self.join_max {
@@ -160,7 +190,10 @@ impl SlidingWindow {
                 return;
             } else {
                 if point.time - last.time > self.join_max && held_until > last.time {
-                    let held = Point { time: held_until.min(point.time), value: last.value };
+                    let held = Point {
+                        time: held_until.min(point.time),
+                        value: last.value,
+                    };
                     self.add_line(last, held);
                     last = held;
                 }
@@ -174,24 +207,44 @@ impl SlidingWindow {
 
     fn add_line(&mut self, from: Point, to: Point) {
         let width = self.length * BUCKET_FRACTION;
-        let at = |time: f64| Point { time, value: from.value + (to.value - from.value) * ((time - from.time) / (to.time - from.time)) };
+        let at = |time: f64| Point {
+            time,
+            value: from.value
+                + (to.value - from.value) * ((time - from.time) / (to.time - from.time)),
+        };
         // A counter that has decreased has started again from zero.
-        let increase = if to.value < from.value { to.value.max(0.0) } else { to.value - from.value };
+        let increase = if to.value < from.value {
+            to.value.max(0.0)
+        } else {
+            to.value - from.value
+        };
         let oldest = to.time - self.length;
         let mut start = from.time.max(oldest);
         while start < to.time {
             let end = (start + width).min(to.time);
             let moments = Moments::of_line(at(start), at(end), increase / (to.time - from.time));
-            match self.buckets.back_mut().filter(|bucket| end - bucket.start <= width) {
+            match self
+                .buckets
+                .back_mut()
+                .filter(|bucket| end - bucket.start <= width)
+            {
                 Some(bucket) => {
                     bucket.moments.add(&moments, 1.0);
                     bucket.end = end;
                 }
-                None => self.buckets.push_back(Bucket { start, end, moments }),
+                None => self.buckets.push_back(Bucket {
+                    start,
+                    end,
+                    moments,
+                }),
             }
             start = end;
         }
-        while self.buckets.front().is_some_and(|bucket| bucket.end <= oldest) {
+        while self
+            .buckets
+            .front()
+            .is_some_and(|bucket| bucket.end <= oldest)
+        {
             self.buckets.pop_front();
         }
     }
@@ -201,7 +254,11 @@ impl SlidingWindow {
         let oldest = end - self.length;
         let mut sum = Moments::default();
         for bucket in &self.buckets {
-            let fraction = if bucket.start >= oldest { 1.0 } else { (bucket.end - oldest) / (bucket.end - bucket.start) };
+            let fraction = if bucket.start >= oldest {
+                1.0
+            } else {
+                (bucket.end - oldest) / (bucket.end - bucket.start)
+            };
             sum.add(&bucket.moments, fraction);
         }
         sum
@@ -220,7 +277,11 @@ impl SlidingWindow {
             (sum.min, sum.max) = (sum.min.min(last.value), sum.max.max(last.value));
         }
         let coverage = sum.duration / self.length;
-        if coverage >= COVERAGE_MIN { Ok(sum) } else { Err(coverage) }
+        if coverage >= COVERAGE_MIN {
+            Ok(sum)
+        } else {
+            Err(coverage)
+        }
     }
 }
 

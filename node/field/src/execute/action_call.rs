@@ -1,19 +1,23 @@
-//! Calls the method behind an action, and reports its result. A long action of a Python driver runs step by step.
+//! Calls the method behind an action, and reports its result. A long action of a Python driver runs
+//! step by step.
 //!
 //! ```text
 //!   start ──► yielded ── resume ──► yielded ── resume ──► returned
 //!                └── stop request, timeout, handover, interlock or error ──► stop: the method's cleanup runs
 //! ```
 //!
-//! Each step is a separate request to the bus, with its own lease check and write guard. The lease therefore need not outlast the action,
-//! and the bus polls the device between the steps. Only the owner that started an action resumes it, so no step is ever repeated.
+//! Each step is a separate request to the bus, with its own lease check and write guard. The lease
+//! therefore need not outlast the action, and the bus polls the device between the steps. Only the
+//! owner that started an action resumes it, so no step is ever repeated.
 
 use super::action_runner::has_committed_intent;
 use super::actor_state::Revisions;
 use super::runner::{Runner, WAITS_AFTER_OUTAGE, failure_event, may_execute};
 use crate::segment::reconfigure::is_unchanged;
 use labkeeper_drivers::capabilities;
-use labkeeper_drivers::driver::{ActionReply, ActionStart, ActionStep, Delivery, NotSentReason, RunningCall, WriteError};
+use labkeeper_drivers::driver::{
+    ActionReply, ActionStart, ActionStep, Delivery, NotSentReason, RunningCall, WriteError,
+};
 use labkeeper_host::clock;
 use labkeeper_machine::{ACTION_JSON_BYTES_MAX, CommandReport, FeatureLevel, Machine};
 use labkeeper_model::{CommandState, Value};
@@ -25,16 +29,21 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The shortest time between two progress reports. Each report is an entry in every node's log.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
-/// How long a step waits for a device that is in backoff. It equals the longest pause between two connection attempts of a bus.
+/// How long a step waits for a device that is in backoff. It equals the longest pause between two
+/// connection attempts of a bus.
 const STEP_RETRY_MAX: Duration = Duration::from_secs(10);
 /// The delay before a step that was not sent is tried again. The bus has its own backoff.
 const STEP_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// How often a running call looks for a handover. It is small against the 1.5 s that a handover waits for commands.
+/// How often a running call looks for a handover. It is small against the 1.5 s that a handover
+/// waits for commands.
 const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Runner {
     pub(super) fn has_action_results(&self) -> bool {
-        self.segment.site.tag(&self.record.tag).is_some_and(|(device, _)| capabilities(device).has_action_results)
+        self.segment
+            .site
+            .tag(&self.record.tag)
+            .is_some_and(|(device, _)| capabilities(device).has_action_results)
     }
 
     /// Runs the action's method to its end, and returns the job's next step.
@@ -49,9 +58,20 @@ impl Runner {
         }
         let started = Instant::now();
         let (actor, revisions) = self.actor_state().unzip();
-        match self.send_step(&value, ActionStep::Start(ActionStart { arguments: self.record.call.arguments.clone(), actor })).await {
+        match self
+            .send_step(
+                &value,
+                ActionStep::Start(ActionStart {
+                    arguments: self.record.call.arguments.clone(),
+                    actor,
+                }),
+            )
+            .await
+        {
             Ok(reply) => {
-                let end = self.run_remaining_steps(&value, reply, started, &revisions.unwrap_or_default()).await;
+                let end = self
+                    .run_remaining_steps(&value, reply, started, &revisions.unwrap_or_default())
+                    .await;
                 let now = self.now_for(action);
                 action.handle_call_end(end, now)
             }
@@ -62,16 +82,27 @@ impl Runner {
         }
     }
 
-    async fn run_remaining_steps(&self, value: &Value, mut reply: ActionReply, started: Instant, revisions: &Revisions) -> CallEnd {
+    async fn run_remaining_steps(
+        &self,
+        value: &Value,
+        mut reply: ActionReply,
+        started: Instant,
+        revisions: &Revisions,
+    ) -> CallEnd {
         let (mut reported, mut next_report_at) = (String::new(), started);
         let end = loop {
             let progress = match reply {
                 ActionReply::Yielded(progress) => progress,
                 ActionReply::Returned(mut result, assigned) => {
                     if result.len() > ACTION_JSON_BYTES_MAX {
-                        result = format!("\"the result is not stored, because it exceeds {ACTION_JSON_BYTES_MAX} bytes\"");
+                        result = format!(
+                            "\"the result is not stored, because it exceeds {ACTION_JSON_BYTES_MAX} bytes\""
+                        );
                     }
-                    return CallEnd::Returned(self.storable(result), revisions.assignments(assigned));
+                    return CallEnd::Returned(
+                        self.storable(result),
+                        revisions.assignments(assigned),
+                    );
                 }
                 ActionReply::Interrupted(reason) => return CallEnd::Interrupted(reason),
             };
@@ -85,8 +116,13 @@ impl Runner {
             reply = match self.send_step_with_retry(value, ActionStep::Resume).await {
                 Ok(reply) => reply,
                 Err(error) => {
-                    let stopped_by = self.stop_requested_by().filter(|_| matches!(error, WriteError::NotSent(_)));
-                    break stopped_by.map_or_else(|| CallEnd::Interrupted(format!("a step failed: {error}")), CallEnd::Stopped);
+                    let stopped_by = self
+                        .stop_requested_by()
+                        .filter(|_| matches!(error, WriteError::NotSent(_)));
+                    break stopped_by.map_or_else(
+                        || CallEnd::Interrupted(format!("a step failed: {error}")),
+                        CallEnd::Stopped,
+                    );
                 }
             };
         };
@@ -95,8 +131,14 @@ impl Runner {
             Ok(ActionReply::Interrupted(reason)) => reason,
             Err(error) => error.to_string(),
         };
-        let cause = if let CallEnd::Interrupted(reason) = end { reason } else { "a user stopped it".to_owned() };
-        CallEnd::Interrupted(format!("{cause}; its cleanup may be incomplete: {cleanup_error}"))
+        let cause = if let CallEnd::Interrupted(reason) = end {
+            reason
+        } else {
+            "a user stopped it".to_owned()
+        };
+        CallEnd::Interrupted(format!(
+            "{cause}; its cleanup may be incomplete: {cleanup_error}"
+        ))
     }
 
     /// Returns how the action ends if it must not run another step.
@@ -105,21 +147,33 @@ impl Runner {
             return Some(CallEnd::Stopped(user));
         }
         let (device, tag) = self.segment.site.tag(&self.record.tag)?;
-        let timeout = tag.action.as_ref().and_then(|action| action.timeout).unwrap_or(device.timeout);
+        let timeout = tag
+            .action
+            .as_ref()
+            .and_then(|action| action.timeout)
+            .unwrap_or(device.timeout);
         if elapsed >= timeout {
-            return Some(CallEnd::Interrupted(format!("it was stopped after its timeout of {timeout:?}")));
+            return Some(CallEnd::Interrupted(format!(
+                "it was stopped after its timeout of {timeout:?}"
+            )));
         }
-        self.withdrawal().map(|cause| CallEnd::Interrupted(format!("it was stopped because {cause}")))
+        self.withdrawal()
+            .map(|cause| CallEnd::Interrupted(format!("it was stopped because {cause}")))
     }
 
     /// Waits for a call that cannot be stopped.
-    async fn wait_for_result(&self, RunningCall(mut call): RunningCall) -> Result<ActionReply, WriteError> {
+    async fn wait_for_result(
+        &self,
+        RunningCall(mut call): RunningCall,
+    ) -> Result<ActionReply, WriteError> {
         loop {
             if let Ok(result) = timeout(HANDOVER_CHECK_INTERVAL, &mut call).await {
                 return result.map(|json| ActionReply::Returned(json, vec![]));
             }
             if let Some(cause) = self.withdrawal() {
-                return Ok(ActionReply::Interrupted(format!("it may still be running, but its result is lost because {cause}")));
+                return Ok(ActionReply::Interrupted(format!(
+                    "it may still be running, but its result is lost because {cause}"
+                )));
             }
         }
     }
@@ -127,19 +181,33 @@ impl Runner {
     /// Returns why this node must not continue the action.
     fn withdrawal(&self) -> Option<&'static str> {
         (!self.should_continue()).then(|| {
-            let is_changed =
-                self.segment.context.cluster.read(|machine| !is_unchanged(&self.segment.site, machine.site(), self.device.as_str()));
-            if is_changed { "its device was reconfigured" } else { "its segment was handed over" }
+            let is_changed = self.segment.context.cluster.read(|machine| {
+                !is_unchanged(&self.segment.site, machine.site(), self.device.as_str())
+            });
+            if is_changed {
+                "its device was reconfigured"
+            } else {
+                "its segment was handed over"
+            }
         })
     }
 
     pub(super) fn stop_requested_by(&self) -> Option<String> {
-        self.segment.context.cluster.read(|machine| machine.command(&self.record.id)?.call.stop_requested_by.clone())
+        self.segment.context.cluster.read(|machine| {
+            machine
+                .command(&self.record.id)?
+                .call
+                .stop_requested_by
+                .clone()
+        })
     }
 
-    /// Returns a result or a progress text, or an empty text if the site's feature level cannot store it.
+    /// Returns a result or a progress text, or an empty text if the site's feature level cannot
+    /// store it.
     fn storable(&self, output: String) -> String {
-        if output.is_empty() || self.segment.context.cluster.read(Machine::feature_level) >= FeatureLevel::Three {
+        if output.is_empty()
+            || self.segment.context.cluster.read(Machine::feature_level) >= FeatureLevel::Three
+        {
             return output;
         }
         tracing::warn!(tag = %self.record.tag, "the output of an action was dropped, because storing it needs feature level 3");
@@ -164,12 +232,22 @@ impl Runner {
         }
     }
 
-    /// Sends a step, and tries again for as long as the bus has certainly not passed it to the driver.
-    async fn send_step_with_retry(&self, value: &Value, step: ActionStep) -> Result<ActionReply, WriteError> {
+    /// Sends a step, and tries again for as long as the bus has certainly not passed it to the
+    /// driver.
+    async fn send_step_with_retry(
+        &self,
+        value: &Value,
+        step: ActionStep,
+    ) -> Result<ActionReply, WriteError> {
         let until = Instant::now() + STEP_RETRY_MAX;
         loop {
             let outcome = self.send_step(value, step.clone()).await;
-            let is_unsent = matches!(outcome, Err(WriteError::NotSent(NotSentReason::Busy | NotSentReason::Driver(_))));
+            let is_unsent = matches!(
+                outcome,
+                Err(WriteError::NotSent(
+                    NotSentReason::Busy | NotSentReason::Driver(_)
+                ))
+            );
             if !is_unsent || Instant::now() >= until || !self.should_continue() {
                 return outcome;
             }
@@ -179,26 +257,48 @@ impl Runner {
 
     async fn send_step(&self, value: &Value, step: ActionStep) -> Result<ActionReply, WriteError> {
         let (handle, condition) = (
-            self.handle.with_deadline(Some(self.current_record().deadline)),
+            self.handle
+                .with_deadline(Some(self.current_record().deadline)),
             self.step_condition(value.clone(), matches!(step, ActionStep::Start(_))),
         );
-        let receipt = handle.write_step(&self.device, &self.tag, value.clone(), Some(step), condition).await?;
+        let receipt = handle
+            .write_step(
+                &self.device,
+                &self.tag,
+                value.clone(),
+                Some(step),
+                condition,
+            )
+            .await?;
         match receipt.delivery {
             Delivery::Step(reply) => Ok(reply),
             Delivery::Running(call) => self.wait_for_result(call).await,
-            // An action on a variable is only confirmed. So is each action in the Python runtime of version 0.2.
-            Delivery::Confirmed | Delivery::Forwarded => Ok(ActionReply::Returned(String::new(), vec![])),
+            // An action on a variable is only confirmed. So is each action in the Python runtime of
+            // version 0.2.
+            Delivery::Confirmed | Delivery::Forwarded => {
+                Ok(ActionReply::Returned(String::new(), vec![]))
+            }
         }
     }
 
-    /// Returns the command's own condition for a step. The bus decides to which of the step's sends it applies.
-    fn step_condition(&self, value: Value, is_start: bool) -> impl Fn() -> Result<(), String> + Send + 'static {
+    /// Returns the command's own condition for a step. The bus decides to which of the step's sends
+    /// it applies.
+    fn step_condition(
+        &self,
+        value: Value,
+        is_start: bool,
+    ) -> impl Fn() -> Result<(), String> + Send + 'static {
         let (epoch, is_first_check) = (self.segment.epoch, AtomicBool::new(true));
         let (segment, record) = (Arc::clone(&self.segment), Arc::clone(&self.record));
-        let is_open = self.write_condition(value, move |_, record| has_committed_intent(record, epoch));
+        let is_open =
+            self.write_condition(value, move |_, record| has_committed_intent(record, epoch));
         move || {
             // A stop may have overtaken this step in the bus's queue.
-            let is_stopped = || may_execute(&segment, &record, |_, record| record.call.stop_requested_by.is_some());
+            let is_stopped = || {
+                may_execute(&segment, &record, |_, record| {
+                    record.call.stop_requested_by.is_some()
+                })
+            };
             if is_first_check.swap(false, Ordering::Relaxed) {
                 if is_stopped() {
                     return Err("a user has stopped it".to_owned());

@@ -1,8 +1,9 @@
-//! Executes an action, which is a command that is sent at most once. The job waits for the replicated state twice. It waits for its intent
-//! to be committed before the frame is sent (A16), and for the outcome before the job ends.
+//! Executes an action, which is a command that is sent at most once. The job waits for the
+//! replicated state twice. It waits for its intent to be committed before the frame is sent (A16),
+//! and for the outcome before the job ends.
 //!
-//! The second wait is for planned handovers. A successor that finds an intent without an outcome cannot know whether the action was sent.
-//! That uncertainty should arise only after a fault.
+//! The second wait is for planned handovers. A successor that finds an intent without an outcome
+//! cannot know whether the action was sent. That uncertainty should arise only after a fault.
 
 use super::runner::{Runner, sleep_unless_zero};
 use labkeeper_host::clock;
@@ -15,8 +16,9 @@ use labkeeper_ownership::job::Event;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long the job waits for its outcome to be applied before it ends anyway. This equals the time that a handover waits for commands in
-/// flight, and is five times the length of an election. The segment's next owner resolves a missing outcome.
+/// How long the job waits for its outcome to be applied before it ends anyway. This equals the time
+/// that a handover waits for commands in flight, and is five times the length of an election. The
+/// segment's next owner resolves a missing outcome.
 const OUTCOME_APPLY_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// An action, with the tags that show whether it was executed.
@@ -32,7 +34,11 @@ pub struct ActionRun {
 impl Runner {
     /// Runs an action until it ends, or until this node may not execute it any more.
     pub async fn run_action(&self, action_run: ActionRun) {
-        let ActionRun { mut action, probe, readback } = action_run;
+        let ActionRun {
+            mut action,
+            probe,
+            readback,
+        } = action_run;
         let now = self.now_for(&mut action);
         let mut next = action.start(now);
         loop {
@@ -47,7 +53,9 @@ impl Runner {
             }
             next = match next {
                 Next::End => return,
-                Next::CommitIntent { ref mark } if self.commit_intent(mark.clone()).await => action.handle_intent_committed(),
+                Next::CommitIntent { ref mark } if self.commit_intent(mark.clone()).await => {
+                    action.handle_intent_committed()
+                }
                 Next::CommitIntent { .. } => {
                     action.handle_withdrawn(clock::now());
                     Next::End
@@ -55,7 +63,8 @@ impl Runner {
                 Next::Probe(pause) => {
                     sleep_unless_zero(pause).await;
                     action.handle_probing(clock::boot(), || self.uncounted_actions(probe.as_ref()));
-                    self.read_after(&mut action, probe.as_ref(), Duration::ZERO).await
+                    self.read_after(&mut action, probe.as_ref(), Duration::ZERO)
+                        .await
                 }
                 Next::Verify(pause) => self.read_after(&mut action, readback.as_ref(), pause).await,
                 Next::Write(pause) if self.has_action_results() => {
@@ -76,10 +85,20 @@ impl Runner {
         }
     }
 
-    /// Returns how many earlier actions on the same counter had not been counted yet when this one started.
+    /// Returns how many earlier actions on the same counter had not been counted yet when this one
+    /// started.
     fn uncounted_actions(&self, probe: Option<&Name>) -> f64 {
-        let Some((device, _)) = self.segment.site.tag(&self.record.tag) else { return 0.0 };
-        let action_with_probe = |tag: &str| device.tags.get(tag)?.action.as_ref().filter(|action| action.probe.as_ref() == probe);
+        let Some((device, _)) = self.segment.site.tag(&self.record.tag) else {
+            return 0.0;
+        };
+        let action_with_probe = |tag: &str| {
+            device
+                .tags
+                .get(tag)?
+                .action
+                .as_ref()
+                .filter(|action| action.probe.as_ref() == probe)
+        };
         let within = device
             .tags
             .keys()
@@ -88,23 +107,35 @@ impl Runner {
             .max()
             .unwrap_or_default();
         self.segment.context.cluster.read(|machine| {
-            let mut records = machine.recent_actions().map(|record| &**record).skip_while(|record| record.id != self.record.id);
-            let Some(action) = records.next() else { return 0.0 };
-            let earlier =
-                records.filter(|record| record.tag.device() == action.tag.device() && action_with_probe(record.tag.tag()).is_some());
+            let mut records = machine
+                .recent_actions()
+                .map(|record| &**record)
+                .skip_while(|record| record.id != self.record.id);
+            let Some(action) = records.next() else {
+                return 0.0;
+            };
+            let earlier = records.filter(|record| {
+                record.tag.device() == action.tag.device()
+                    && action_with_probe(record.tag.tag()).is_some()
+            });
             uncounted_before(action, earlier, within)
         })
     }
 
-    async fn read_after(&self, action: &mut ActionJob, tag: Option<&Name>, pause: Duration) -> Next {
+    async fn read_after(
+        &self,
+        action: &mut ActionJob,
+        tag: Option<&Name>,
+        pause: Duration,
+    ) -> Next {
         sleep_unless_zero(pause).await;
         let reading = self.read(tag).await;
         let now = self.now_for(action);
         action.handle(reading, now)
     }
 
-    /// Reports this owner's intent to send the action, and waits until the intent is in the replicated state. Returns `false` if this node
-    /// may not execute the action any more.
+    /// Reports this owner's intent to send the action, and waits until the intent is in the
+    /// replicated state. Returns `false` if this node may not execute the action any more.
     async fn commit_intent(&self, probe_before: Option<Value>) -> bool {
         let id = self.record.id;
         let epoch = self.segment.epoch;
@@ -119,7 +150,10 @@ impl Runner {
             output: String::new(),
             assignments: vec![],
         };
-        self.report(intent).await && self.wait_until(|record| has_committed_intent(record, epoch)).await
+        self.report(intent).await
+            && self
+                .wait_until(|record| has_committed_intent(record, epoch))
+                .await
     }
 
     async fn send_reports(&self, reports: Vec<CommandReport>, is_finished: bool) -> bool {
@@ -131,12 +165,17 @@ impl Runner {
         }
         if let Some(last) = last.filter(|_| is_finished) {
             // The job ends even if the outcome is not applied in time.
-            let _ = timeout(OUTCOME_APPLY_TIMEOUT, self.wait_until(|record| record.state() == last || record.state().is_terminal())).await;
+            let _ = timeout(
+                OUTCOME_APPLY_TIMEOUT,
+                self.wait_until(|record| record.state() == last || record.state().is_terminal()),
+            )
+            .await;
         }
         true
     }
 
-    /// Waits until the command's record satisfies `condition`. Returns `false` if the command has ended or this node has lost the segment.
+    /// Waits until the command's record satisfies `condition`. Returns `false` if the command has
+    /// ended or this node has lost the segment.
     async fn wait_until(&self, condition: impl Fn(&TagCommand) -> bool) -> bool {
         let cluster = &self.segment.context.cluster;
         let mut applied = cluster.applied();
@@ -152,13 +191,19 @@ impl Runner {
         }
     }
 
-    /// Sends the action's only write. In addition to the usual fencing checks, the intent must be committed under this epoch at the moment
-    /// of the write.
+    /// Sends the action's only write. In addition to the usual fencing checks, the intent must be
+    /// committed under this epoch at the moment of the write.
     async fn write_once(&self, value: Value) -> Event {
         let epoch = self.segment.epoch;
-        self.write_if(value, Some(self.current_record().deadline), move |machine, record| {
-            has_committed_intent(record, epoch) && record.call.stop_requested_by.is_none() && !machine.is_sender_waiting(record)
-        })
+        self.write_if(
+            value,
+            Some(self.current_record().deadline),
+            move |machine, record| {
+                has_committed_intent(record, epoch)
+                    && record.call.stop_requested_by.is_none()
+                    && !machine.is_sender_waiting(record)
+            },
+        )
         .await
     }
 }

@@ -1,4 +1,5 @@
-//! Delays the reports of a confirmed write until its first readback, so that they share a log entry with the outcome (ADR 0072).
+//! Delays the reports of a confirmed write until its first readback, so that they share a log entry
+//! with the outcome (ADR 0072).
 
 use futures::future::join;
 use labkeeper_drivers::capabilities;
@@ -9,19 +10,30 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// The longest delay. It is about one commit on a slow disk. During a longer read, a separate entry does not delay the outcome.
+/// The longest delay. It is about one commit on a slow disk. During a longer read, a separate entry
+/// does not delay the outcome.
 const DELAY_MAX: Duration = Duration::from_millis(20);
 
-/// Returns whether the reports of a write may wait. They may not if a safe value or a stop can follow the write, because the next owner
-/// recognizes those only for a setpoint that was reported as sent. A move with a `done` tag outlasts its first readback.
+/// Returns whether the reports of a write may wait. They may not if a safe value or a stop can
+/// follow the write, because the next owner recognizes those only for a setpoint that was reported
+/// as sent. A move with a `done` tag outlasts its first readback.
 pub(super) fn may_delay(site: &SiteSpec, tag: &TagPath) -> bool {
-    let Some((device, spec)) = site.tag(tag) else { return false };
-    // The first readback of such a device can fail the command. A client that waits only for `written` would then always get that failure.
+    let Some((device, spec)) = site.tag(tag) else {
+        return false;
+    };
+    // The first readback of such a device can fail the command. A client that waits only for
+    // `written` would then always get that failure.
     if capabilities(device).confirms_final_value {
         return false;
     }
-    let has_interlock = site.interlocks.values().any(|interlock| interlock.tags.contains(tag));
-    !has_interlock && device.on_lease_loss != OnLeaseLoss::Safe && spec.done.is_none() && site.stop_action(tag).is_none()
+    let has_interlock = site
+        .interlocks
+        .values()
+        .any(|interlock| interlock.tags.contains(tag));
+    !has_interlock
+        && device.on_lease_loss != OnLeaseLoss::Safe
+        && spec.done.is_none()
+        && site.stop_action(tag).is_none()
 }
 
 /// The reports of one job that are not queued yet. They are also queued if the job is aborted.
@@ -32,17 +44,23 @@ pub(super) struct PendingReports<'a> {
 
 impl<'a> PendingReports<'a> {
     pub(super) const fn new(queue: &'a mpsc::Sender<Vec<CommandReport>>) -> Self {
-        Self { queue, reports: Vec::new() }
+        Self {
+            queue,
+            reports: Vec::new(),
+        }
     }
 
     pub(super) fn push(&mut self, report: CommandReport) {
         self.reports.push(report);
     }
 
-    /// Queues the reports as one group. Returns `false` if the queue is closed because the node is stopping.
+    /// Queues the reports as one group. Returns `false` if the queue is closed because the node is
+    /// stopping.
     pub(super) async fn flush(&mut self) -> bool {
         if !self.reports.is_empty() {
-            let Ok(permit) = self.queue.reserve().await else { return false };
+            let Ok(permit) = self.queue.reserve().await else {
+                return false;
+            };
             permit.send(std::mem::take(&mut self.reports));
         }
         true
@@ -62,7 +80,8 @@ impl<'a> PendingReports<'a> {
 impl Drop for PendingReports<'_> {
     fn drop(&mut self) {
         if !self.reports.is_empty() {
-            // If the queue is full, the command's next job recovers the outcome by reading the device.
+            // If the queue is full, the command's next job recovers the outcome by reading the
+            // device.
             let _ = self.queue.try_send(std::mem::take(&mut self.reports));
         }
     }
@@ -78,7 +97,16 @@ mod tests {
 
     fn report(state: CommandState) -> CommandReport {
         let (id, epoch, time) = (CommandId([1; 16]), Epoch(1), Timestamp(0));
-        CommandReport { id, epoch, state, time, error: None, probe_before: None, output: String::new(), assignments: vec![] }
+        CommandReport {
+            id,
+            epoch,
+            state,
+            time,
+            error: None,
+            probe_before: None,
+            output: String::new(),
+            assignments: vec![],
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -90,7 +118,9 @@ mod tests {
             pending.delay_during(pin!(sleep(read_time))).await;
             pending.push(report(CommandState::Verified));
             assert!(pending.flush().await);
-            let sizes: Vec<usize> = std::iter::from_fn(|| queue.try_recv().ok()).map(|group| group.len()).collect();
+            let sizes: Vec<usize> = std::iter::from_fn(|| queue.try_recv().ok())
+                .map(|group| group.len())
+                .collect();
             assert_eq!(sizes, group_sizes);
         }
     }
@@ -99,15 +129,53 @@ mod tests {
     fn write_that_may_be_overridden_is_reported_at_once() {
         let name = |text: &str| Name::new(text).expect("a name");
         let path = |tag: &str| TagPath::new(&name("hall"), &name("plc"), &name(tag));
-        let axis = TagSpec { stop: Some(name("halt")), ..TagSpec::default() };
-        let tags = [(name("plain"), TagSpec::default()), (name("valve"), TagSpec::default()), (name("axis"), axis)].into();
-        let device = DeviceSpec { segment: name("hall"), tags, ..DeviceSpec::default() };
-        let interlocks = [(name("door"), InterlockSpec { tags: vec![path("valve")], ..InterlockSpec::default() })].into();
-        let mut site = SiteSpec { devices: [(name("plc"), device.clone())].into(), interlocks, ..SiteSpec::default() };
-        assert_eq!(["plain", "valve", "axis"].map(|tag| may_delay(&site, &path(tag))), [true, false, false]);
-        site.devices.insert(name("plc"), DeviceSpec { driver: DriverKind::Secop, ..device.clone() });
+        let axis = TagSpec {
+            stop: Some(name("halt")),
+            ..TagSpec::default()
+        };
+        let tags = [
+            (name("plain"), TagSpec::default()),
+            (name("valve"), TagSpec::default()),
+            (name("axis"), axis),
+        ]
+        .into();
+        let device = DeviceSpec {
+            segment: name("hall"),
+            tags,
+            ..DeviceSpec::default()
+        };
+        let interlocks = [(
+            name("door"),
+            InterlockSpec {
+                tags: vec![path("valve")],
+                ..InterlockSpec::default()
+            },
+        )]
+        .into();
+        let mut site = SiteSpec {
+            devices: [(name("plc"), device.clone())].into(),
+            interlocks,
+            ..SiteSpec::default()
+        };
+        assert_eq!(
+            ["plain", "valve", "axis"].map(|tag| may_delay(&site, &path(tag))),
+            [true, false, false]
+        );
+        site.devices.insert(
+            name("plc"),
+            DeviceSpec {
+                driver: DriverKind::Secop,
+                ..device.clone()
+            },
+        );
         assert!(!may_delay(&site, &path("plain")));
-        site.devices.insert(name("plc"), DeviceSpec { on_lease_loss: OnLeaseLoss::Safe, ..device });
+        site.devices.insert(
+            name("plc"),
+            DeviceSpec {
+                on_lease_loss: OnLeaseLoss::Safe,
+                ..device
+            },
+        );
         assert!(!may_delay(&site, &path("plain")));
     }
 
@@ -115,6 +183,9 @@ mod tests {
     fn aborted_job_still_reports_its_write() {
         let (sender, mut queue) = mpsc::channel(4);
         PendingReports::new(&sender).push(report(CommandState::Written));
-        assert_eq!(queue.try_recv().expect("a group")[0].state, CommandState::Written);
+        assert_eq!(
+            queue.try_recv().expect("a group")[0].state,
+            CommandState::Written
+        );
     }
 }

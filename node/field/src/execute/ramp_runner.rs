@@ -1,6 +1,8 @@
-//! Executes a ramp: the reads, steps and waits of a [`RampJob`], and then the verification of the target.
+//! Executes a ramp: the reads, steps and waits of a [`RampJob`], and then the verification of the
+//! target.
 //!
-//! Before each step, the runner reads from the replicated state whether a user has paused or stopped the ramp. The job makes all decisions.
+//! Before each step, the runner reads from the replicated state whether a user has paused or
+//! stopped the ramp. The job makes all decisions.
 
 use super::runner::{Runner, SUSPENSION_CHECK_INTERVAL, WAITS_AFTER_OUTAGE, sleep_unless_zero};
 use labkeeper_host::clock;
@@ -27,7 +29,12 @@ pub struct RampRun {
 impl Runner {
     /// Runs a ramp until it ends, or until this node may not execute its command any more.
     pub async fn run_ramp(&self, ramp_run: RampRun) {
-        let RampRun { job: mut ramp_job, target, position, verification } = ramp_run;
+        let RampRun {
+            job: mut ramp_job,
+            target,
+            position,
+            verification,
+        } = ramp_run;
         let now = self.now_for(&mut ramp_job);
         let mut next = ramp_job.start(self.ramp_control(), now);
         loop {
@@ -40,7 +47,13 @@ impl Runner {
                 Next::End => return,
                 Next::Arrived(at) => {
                     let readback = verification.as_ref().map(|verify| verify.readback.clone());
-                    let job = SetpointJob::verify_only(&self.current_record(), target, verification, self.segment.epoch, at);
+                    let job = SetpointJob::verify_only(
+                        &self.current_record(),
+                        target,
+                        verification,
+                        self.segment.epoch,
+                        at,
+                    );
                     return self.run_setpoint(job, readback).await;
                 }
                 _ if !self.should_continue() => return,
@@ -49,14 +62,17 @@ impl Runner {
                     sleep_unless_zero(SUSPENSION_CHECK_INTERVAL).await;
                     Next::Read(pause)
                 }
-                // A trip also ends a suspended ramp. Otherwise the ramp restarts from a new reading, because the device may have changed.
+                // A trip also ends a suspended ramp. Otherwise the ramp restarts from a new
+                // reading, because the device may have changed.
                 _ if self.is_suspended() => {
                     self.forget_paused_position();
                     ramp_job.set_last_error(WAITS_AFTER_OUTAGE);
                     sleep_unless_zero(SUSPENSION_CHECK_INTERVAL).await;
                     let now = self.now_for(&mut ramp_job);
                     match self.interlock_event(&target) {
-                        Some(refusal @ Event::Refused(..)) => ramp_job.handle(refusal, self.ramp_control(), now, clock::boot()),
+                        Some(refusal @ Event::Refused(..)) => {
+                            ramp_job.handle(refusal, self.ramp_control(), now, clock::boot())
+                        }
                         _ => ramp_job.start(self.ramp_control(), now),
                     }
                 }
@@ -65,7 +81,9 @@ impl Runner {
                     let now = self.now_for(&mut ramp_job);
                     match self.ramp_control() {
                         // The device may have changed during a user's pause.
-                        RampControl::Run if ramp_job.is_paused() => ramp_job.start(RampControl::Run, now),
+                        RampControl::Run if ramp_job.is_paused() => {
+                            ramp_job.start(RampControl::Run, now)
+                        }
                         control => ramp_job.tick(control, now, clock::boot()),
                     }
                 }
@@ -76,11 +94,16 @@ impl Runner {
                     ramp_job.handle(reading, self.ramp_control(), now, clock::boot())
                 }
                 Next::Write(step) => {
-                    // The deadline applies only to the first step. A ramp that started in time may take as long as it needs.
-                    let deadline = (!ramp_job.is_dispatched()).then_some(self.current_record().deadline);
+                    // The deadline applies only to the first step. A ramp that started in time may
+                    // take as long as it needs.
+                    let deadline =
+                        (!ramp_job.is_dispatched()).then_some(self.current_record().deadline);
                     self.measure_lag();
-                    let written =
-                        self.write_if(step.clone(), deadline, |machine, record| ramp_control_of(machine, record) == RampControl::Run).await;
+                    let written = self
+                        .write_if(step.clone(), deadline, |machine, record| {
+                            ramp_control_of(machine, record) == RampControl::Run
+                        })
+                        .await;
                     self.record_step(&step, &written);
                     let now = self.now_for(&mut ramp_job);
                     ramp_job.handle(written, self.ramp_control(), now, clock::boot())
@@ -91,10 +114,14 @@ impl Runner {
 
     /// Returns whether the ramp should run, pause or stop.
     fn ramp_control(&self) -> RampControl {
-        self.segment.context.cluster.read(|machine| ramp_control_of(machine, &self.record))
+        self.segment
+            .context
+            .cluster
+            .read(|machine| ramp_control_of(machine, &self.record))
     }
 
-    /// Sends a report about the ramp. Returns `false` if the report cannot be delivered, in which case the job must end.
+    /// Sends a report about the ramp. Returns `false` if the report cannot be delivered, in which
+    /// case the job must end.
     async fn send_ramp_report(&self, ramp_event: RampReport) -> bool {
         let progress = match ramp_event {
             RampReport::Command(report) => return self.report(report).await,
@@ -125,10 +152,17 @@ impl Runner {
         })
     }
 
-    /// Proposes the report that ends the command, and retries for as long as this node owns the command. After a takeover, the next owner
-    /// sends the report again.
+    /// Proposes the report that ends the command, and retries for as long as this node owns the
+    /// command. After a takeover, the next owner sends the report again.
     async fn report_with_retry(&self, report: LogCommand) -> bool {
-        self.is_owned() && self.segment.context.cluster.propose_with_retry(report, None, |_| self.is_owned()).await.is_ok()
+        self.is_owned()
+            && self
+                .segment
+                .context
+                .cluster
+                .propose_with_retry(report, None, |_| self.is_owned())
+                .await
+                .is_ok()
     }
 }
 

@@ -1,7 +1,8 @@
-//! Commits the owner's command reports to the Raft log, in order and in batches, and retries until they are committed.
+//! Commits the owner's command reports to the Raft log, in order and in batches, and retries until
+//! they are committed.
 //!
-//! A duplicate report is harmless, because the state machine only moves a command forward. If a report is lost with the node, the outcome
-//! is recovered later by reading the device.
+//! A duplicate report is harmless, because the state machine only moves a command forward. If a
+//! report is lost with the node, the outcome is recovered later by reading the device.
 
 use labkeeper_machine::log_command::{CommandReport, LogCommand};
 use labkeeper_model::NodeId;
@@ -10,13 +11,15 @@ use labkeeper_supervision::{ChildError, Context};
 use std::sync::Arc;
 use tokio::sync::{Mutex, mpsc};
 
-/// The capacity of the queue. It holds four groups for each of 1,000 commands in flight. A full queue blocks only the jobs.
+/// The capacity of the queue. It holds four groups for each of 1,000 commands in flight. A full
+/// queue blocks only the jobs.
 const QUEUE_MAX: usize = 4_000;
-/// The maximum number of groups in one proposal. A verified setpoint's group takes about 110 bytes, so they fit into an entry of 16 KiB.
+/// The maximum number of groups in one proposal. A verified setpoint's group takes about 110 bytes,
+/// so they fit into an entry of 16 KiB.
 const BATCH_MAX: usize = 128;
 
-/// The queue of command reports. It survives a restart of the reporter. Reports that the reporter had already dequeued are sent again by
-/// later jobs.
+/// The queue of command reports. It survives a restart of the reporter. Reports that the reporter
+/// had already dequeued are sent again by later jobs.
 #[derive(Clone)]
 pub struct CommandReportQueue {
     /// The sending end, used by the jobs. The reports of one group are committed together.
@@ -27,7 +30,10 @@ pub struct CommandReportQueue {
 impl Default for CommandReportQueue {
     fn default() -> Self {
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
-        Self { sender, queue: Arc::new(Mutex::new(queue)) }
+        Self {
+            sender,
+            queue: Arc::new(Mutex::new(queue)),
+        }
     }
 }
 
@@ -35,7 +41,12 @@ impl Default for CommandReportQueue {
 ///
 /// # Errors
 /// Never fails. The supervisor handles panics.
-pub async fn run(cluster: Cluster, me: NodeId, reports: CommandReportQueue, ctx: Context) -> Result<(), ChildError> {
+pub async fn run(
+    cluster: Cluster,
+    me: NodeId,
+    reports: CommandReportQueue,
+    ctx: Context,
+) -> Result<(), ChildError> {
     ctx.ready();
     let mut queue = reports.queue.lock().await;
     let deliver_all = async {
@@ -58,7 +69,9 @@ async fn deliver(cluster: &Cluster, command: LogCommand) {
         }
         true
     };
-    let delivered = cluster.propose_with_retry(command, None, should_retry).await;
+    let delivered = cluster
+        .propose_with_retry(command, None, should_retry)
+        .await;
     if has_warned {
         tracing::info!("command reports are being delivered again");
     }

@@ -1,11 +1,11 @@
-//! The shared view of this node's lease. It holds the session under which the node may control devices, and the lease's expiry time on the
-//! node's boot clock.
+//! The shared view of this node's lease. It holds the session under which the node may control
+//! devices, and the lease's expiry time on the node's boot clock.
 //!
-//! This is the time-based part of write fencing. Every bus of a controlled segment calls [`LeaseHandle::check_write_fence`] immediately
-//! before it sends a write.
+//! This is the time-based part of write fencing. Every bus of a controlled segment calls
+//! [`LeaseHandle::check_write_fence`] immediately before it sends a write.
 //!
-//! Only the session task sets the lease. The segment manager also reads it: it runs buses while there is a session, and disconnects them
-//! when the session ends.
+//! Only the session task sets the lease. The segment manager also reads it: it runs buses while
+//! there is a session, and disconnects them when the session ends.
 //!
 //! ```text
 //!   session.rs --- set ---> LeaseHandle --- check_write_fence ---> lease check of each bus
@@ -54,14 +54,16 @@ impl Default for LeaseHandle {
 }
 
 impl LeaseHandle {
-    /// Fences a write by the lease: checks that a write may start right now under `session` (A12). Call it immediately before sending, with
-    /// no await in between.
+    /// Fences a write by the lease: checks that a write may start right now under `session` (A12).
+    /// Call it immediately before sending, with no await in between.
     ///
-    /// `effect` is how long the write can still take effect at the device. It matters only if it exceeds the node's write timeout.
-    /// `condition` is a further check. It runs before the clock is read, so it may wait for a lock.
+    /// `effect` is how long the write can still take effect at the device. It matters only if it
+    /// exceeds the node's write timeout. `condition` is a further check. It runs before the clock
+    /// is read, so it may wait for a lock.
     ///
     /// # Errors
-    /// Returns the reason if the node has no lease, holds a different session, or the lease could expire before the write takes effect.
+    /// Returns the reason if the node has no lease, holds a different session, or the lease could
+    /// expire before the write takes effect.
     pub fn check_write_fence(
         &self,
         session: SessionId,
@@ -72,8 +74,15 @@ impl LeaseHandle {
         let held = *self.held.lock();
         match held {
             None => Err("this node's lease has ended".into()),
-            Some(held) if held.session != session => Err("this node's lease session has changed".into()),
-            Some(held) if clock::boot() >= held.write_until.min(held.valid_until.saturating_sub(effect)) => {
+            Some(held) if held.session != session => {
+                Err("this node's lease session has changed".into())
+            }
+            Some(held)
+                if clock::boot()
+                    >= held
+                        .write_until
+                        .min(held.valid_until.saturating_sub(effect)) =>
+            {
                 Err("this node's lease is about to end and was not renewed".into())
             }
             Some(_) => condition,
@@ -87,11 +96,14 @@ impl LeaseHandle {
         held.map(|held| held.valid_until.saturating_since(clock::boot()))
     }
 
-    /// Returns how long the lease of `session` lasts without a renewal. Returns zero if that session is not held.
+    /// Returns how long the lease of `session` lasts without a renewal. Returns zero if that
+    /// session is not held.
     #[must_use]
     pub fn remaining_of(&self, session: SessionId) -> Duration {
         let held = self.held.lock().filter(|held| held.session == session);
-        held.map_or(Duration::ZERO, |held| held.valid_until.saturating_since(clock::boot()))
+        held.map_or(Duration::ZERO, |held| {
+            held.valid_until.saturating_since(clock::boot())
+        })
     }
 
     /// Subscribes to the session that this node holds.
@@ -100,8 +112,8 @@ impl LeaseHandle {
         self.session.subscribe()
     }
 
-    /// Subscribes to a counter that increases whenever the lease is about to expire. Subscribers then write the safe values while writes
-    /// are still allowed.
+    /// Subscribes to a counter that increases whenever the lease is about to expire. Subscribers
+    /// then write the safe values while writes are still allowed.
     #[must_use]
     pub fn expiry_warnings(&self) -> watch::Receiver<u64> {
         self.expiry_warning.subscribe()
@@ -110,22 +122,30 @@ impl LeaseHandle {
     /// Publishes the current state of `lease`.
     pub(crate) fn set(&self, lease: &Lease) {
         let held = match (lease.session(), lease.write_until(), lease.valid_until()) {
-            (Some(session), Some(write_until), Some(valid_until)) => Some(HeldLease { session, write_until, valid_until }),
+            (Some(session), Some(write_until), Some(valid_until)) => Some(HeldLease {
+                session,
+                write_until,
+                valid_until,
+            }),
             _ => None,
         };
         *self.held.lock() = held;
         let session = held.map(|held| held.session);
-        self.session.send_if_modified(|before| std::mem::replace(before, session) != session);
+        self.session
+            .send_if_modified(|before| std::mem::replace(before, session) != session);
     }
 
     /// Signals that the lease is about to expire.
     pub(crate) fn warn_of_expiry(&self) {
-        self.expiry_warning.send_modify(|count| *count = count.saturating_add(1));
+        self.expiry_warning
+            .send_modify(|count| *count = count.saturating_add(1));
     }
 
-    /// Publishes the session under which segments are controlled. `None` means that no connection to a controlled device is open.
+    /// Publishes the session under which segments are controlled. `None` means that no connection
+    /// to a controlled device is open.
     pub(crate) fn set_controlling(&self, session: Option<SessionId>) {
-        self.controlling.send_if_modified(|before| std::mem::replace(before, session) != session);
+        self.controlling
+            .send_if_modified(|before| std::mem::replace(before, session) != session);
     }
 
     /// Waits until no connection to a controlled device is open. Read-only polling does not count.
@@ -144,25 +164,39 @@ mod tests {
 
     fn lease_for_a_minute() -> LeaseHandle {
         let (lease_handle, until) = (LeaseHandle::default(), clock::boot().saturating_add(MINUTE));
-        *lease_handle.held.lock() = Some(HeldLease { session: SessionId(7), write_until: until, valid_until: until });
+        *lease_handle.held.lock() = Some(HeldLease {
+            session: SessionId(7),
+            write_until: until,
+            valid_until: until,
+        });
         lease_handle
     }
 
     #[test]
     fn write_that_could_outlast_the_lease_is_fenced() {
         let lease_handle = lease_for_a_minute();
-        let is_allowed = |effect| lease_handle.check_write_fence(SessionId(7), effect, || Ok(())).is_ok();
+        let is_allowed = |effect| {
+            lease_handle
+                .check_write_fence(SessionId(7), effect, || Ok(()))
+                .is_ok()
+        };
         assert_eq!([MINUTE / 2, MINUTE].map(is_allowed), [true, false]);
     }
 
     #[test]
     fn lease_that_ends_while_the_condition_waits_fences_the_write() {
         let lease_handle = lease_for_a_minute();
-        assert_eq!(lease_handle.check_write_fence(SessionId(7), Duration::ZERO, || Err("moved".into())), Err("moved".into()));
+        assert_eq!(
+            lease_handle.check_write_fence(SessionId(7), Duration::ZERO, || Err("moved".into())),
+            Err("moved".into())
+        );
         let outlasts_lease = || {
             *lease_handle.held.lock() = None;
             Ok(())
         };
-        assert_eq!(lease_handle.check_write_fence(SessionId(7), Duration::ZERO, outlasts_lease), Err("this node's lease has ended".into()));
+        assert_eq!(
+            lease_handle.check_write_fence(SessionId(7), Duration::ZERO, outlasts_lease),
+            Err("this node's lease has ended".into())
+        );
     }
 }

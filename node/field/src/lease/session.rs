@@ -1,10 +1,11 @@
-//! The lease task. It opens and renews this node's session through the Raft log, and publishes when the lease has ended.
+//! The lease task. It opens and renews this node's session through the Raft log, and publishes when
+//! the lease has ended.
 //!
-//! It executes the decisions of [`Lease`], using the boot clock, proposals and the shared [`LeaseHandle`]. A proposal's send time is read
-//! before the proposal is submitted.
+//! It executes the decisions of [`Lease`], using the boot clock, proposals and the shared
+//! [`LeaseHandle`]. A proposal's send time is read before the proposal is submitted.
 //!
-//! A new session is opened only after all connections to controlled devices are closed, because opening it ends the previous session and
-//! grants the segments again.
+//! A new session is opened only after all connections to controlled devices are closed, because
+//! opening it ends the previous session and grants the segments again.
 
 use super::handle::LeaseHandle;
 use labkeeper_host::clock;
@@ -22,11 +23,11 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The capacity of the response queue. It has one slot for each renewal in flight (six by default) and one for opening a session, with room
-/// for a burst after a stall.
+/// The capacity of the response queue. It has one slot for each renewal in flight (six by default)
+/// and one for opening a session, with room for a burst after a stall.
 const RESPONSES_MAX: usize = 64;
-/// The timeout for ending the session at a planned stop. It covers an election and a commit. If the proposal fails, the session expires by
-/// itself.
+/// The timeout for ending the session at a planned stop. It covers an election and a commit. If the
+/// proposal fails, the session expires by itself.
 const END_SESSION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The minimum sleep, so that a clock that stops or jumps does not make the loop spin.
 const SLEEP_MIN: Duration = Duration::from_millis(1);
@@ -48,21 +49,43 @@ pub struct SessionContext {
 
 /// The result of a proposal.
 enum SessionResponse {
-    Opened { sent: Moment, session: SessionId, entry: LogIndex },
-    NotOpened { sent: Moment },
-    Renewed { seq: u64, entry: LogIndex },
-    Fenced { seq: u64 },
+    Opened {
+        sent: Moment,
+        session: SessionId,
+        entry: LogIndex,
+    },
+    NotOpened {
+        sent: Moment,
+    },
+    Renewed {
+        seq: u64,
+        entry: LogIndex,
+    },
+    Fenced {
+        seq: u64,
+    },
 }
 
-/// Runs until it is cancelled. It then waits until all connections to controlled devices are closed, and ends the session.
+/// Runs until it is cancelled. It then waits until all connections to controlled devices are
+/// closed, and ends the session.
 ///
 /// # Errors
 /// Never fails. The supervisor handles panics.
 pub async fn run(context: SessionContext, ctx: Context) -> Result<(), ChildError> {
     let (responses, mut queue) = mpsc::channel(RESPONSES_MAX);
-    let lease = Lease::new(context.me, context.terms, context.write_timeout, clock::boot());
+    let lease = Lease::new(
+        context.me,
+        context.terms,
+        context.write_timeout,
+        clock::boot(),
+    );
     let mut state_watch = context.cluster.state_watch();
-    let mut session = SessionTask { context, lease, responses, site: Arc::default() };
+    let mut session = SessionTask {
+        context,
+        lease,
+        responses,
+        site: Arc::default(),
+    };
     ctx.ready();
     loop {
         ctx.progress();
@@ -89,39 +112,58 @@ struct SessionTask {
 }
 
 impl SessionTask {
-    /// Passes the state of this node's replica to the lease: its log progress, the devices' effect times, and this node's newest session.
+    /// Passes the state of this node's replica to the lease: its log progress, the devices' effect
+    /// times, and this node's newest session.
     fn observe_replica(&mut self) {
-        self.lease.handle_progress(self.context.cluster.durable_index(), *self.context.cluster.applied().borrow());
+        self.lease.handle_progress(
+            self.context.cluster.durable_index(),
+            *self.context.cluster.applied().borrow(),
+        );
         let site = self.context.cluster.read(|machine| machine.site().clone());
         if !Arc::ptr_eq(&site, &self.site) {
             self.lease.handle_effects(EffectTimes::of(&site));
             self.site = site;
         }
         let me = self.context.me;
-        let newest = self.context.cluster.read(|machine| machine.session(me).map(|session| (session.id, session.alive)));
+        let newest = self.context.cluster.read(|machine| {
+            machine
+                .session(me)
+                .map(|session| (session.id, session.alive))
+        });
         if let Some((id, is_alive)) = newest {
             if self.lease.session().is_some_and(|held| id > held) {
                 self.exit_as_duplicate();
             }
-            self.lease.handle_replica_session(id, is_alive, clock::boot());
+            self.lease
+                .handle_replica_session(id, is_alive, clock::boot());
         }
     }
 
-    /// Stops this process because it has a duplicate. This process opens no session while it holds one. A newer session therefore comes
-    /// from another process that has the same identity and started later.
+    /// Stops this process because it has a duplicate. This process opens no session while it holds
+    /// one. A newer session therefore comes from another process that has the same identity and
+    /// started later.
     fn exit_as_duplicate(&self) {
         let me = self.context.me;
-        let other = self.context.cluster.read(|machine| machine.nodes().get(&me).map(|node| node.grpc.clone())).unwrap_or_default();
+        let other = self
+            .context
+            .cluster
+            .read(|machine| machine.nodes().get(&me).map(|node| node.grpc.clone()))
+            .unwrap_or_default();
         let message = format!("another process at {other} has opened a session as node {me}");
-        self.context.cluster.report_fatal(ErrorCode::DataDirCopied, &message);
+        self.context
+            .cluster
+            .report_fatal(ErrorCode::DataDirCopied, &message);
     }
 
     async fn run_lease_actions(&mut self) {
         loop {
             // If a session is opened, its lease is counted from this moment.
             let now = clock::boot();
-            let Some(action) = self.lease.handle_timeout(now) else { break };
-            // Publish the lease before any await, so that an expired lease fences writes immediately.
+            let Some(action) = self.lease.handle_timeout(now) else {
+                break;
+            };
+            // Publish the lease before any await, so that an expired lease fences writes
+            // immediately.
             self.context.lease_handle.set(&self.lease);
             match action {
                 LeaseAction::Open { after } => self.propose_opening(after, now),
@@ -131,7 +173,10 @@ impl SessionTask {
                 }
                 LeaseAction::GoSafe => self.context.lease_handle.warn_of_expiry(),
                 LeaseAction::Fence { reason: why } => {
-                    tracing::warn!(why, "this node has no valid lease: closing its connections to devices");
+                    tracing::warn!(
+                        why,
+                        "this node has no valid lease: closing its connections to devices"
+                    );
                     self.context.lease_handle.wait_until_disconnected().await;
                 }
             }
@@ -142,11 +187,18 @@ impl SessionTask {
     fn handle_response(&mut self, response: SessionResponse) {
         let now = clock::boot();
         match response {
-            SessionResponse::Opened { sent, session, entry } => {
+            SessionResponse::Opened {
+                sent,
+                session,
+                entry,
+            } => {
                 self.lease.handle_committed(entry);
                 self.lease.handle_opened(session, sent, now);
                 if self.lease.session() == Some(session) {
-                    tracing::info!(session = session.0, "opened a session: this node may control devices");
+                    tracing::info!(
+                        session = session.0,
+                        "opened a session: this node may control devices"
+                    );
                 }
             }
             SessionResponse::NotOpened { sent } => self.lease.handle_open_failed(sent, now),
@@ -159,9 +211,17 @@ impl SessionTask {
     }
 
     fn propose_opening(&self, after: SessionId, sent: Moment) {
-        let command = LogCommand::OpenSession { node: self.context.me, after, terms: self.context.terms };
+        let command = LogCommand::OpenSession {
+            node: self.context.me,
+            after,
+            terms: self.context.terms,
+        };
         self.propose(command, move |reply, entry| match reply {
-            Ok(Reply::Session(session)) => Some(SessionResponse::Opened { sent, session, entry }),
+            Ok(Reply::Session(session)) => Some(SessionResponse::Opened {
+                sent,
+                session,
+                entry,
+            }),
             Ok(_) => Some(SessionResponse::NotOpened { sent }),
             Err(code) => {
                 tracing::debug!(%code, "failed to open a session");
@@ -171,7 +231,11 @@ impl SessionTask {
     }
 
     fn propose_renewal(&self, session: SessionId, seq: u64) {
-        let command = LogCommand::RenewSession { node: self.context.me, session, seq };
+        let command = LogCommand::RenewSession {
+            node: self.context.me,
+            session,
+            seq,
+        };
         self.propose(command, move |reply, entry| match reply {
             Ok(_) => Some(SessionResponse::Renewed { seq, entry }),
             Err(ErrorCode::Fenced) => Some(SessionResponse::Fenced { seq }),
@@ -184,7 +248,9 @@ impl SessionTask {
     fn propose(
         &self,
         command: LogCommand,
-        response: impl FnOnce(Result<Reply, ErrorCode>, LogIndex) -> Option<SessionResponse> + Send + 'static,
+        response: impl FnOnce(Result<Reply, ErrorCode>, LogIndex) -> Option<SessionResponse>
+        + Send
+        + 'static,
     ) {
         let cluster = self.context.cluster.clone();
         let responses = self.responses.clone();
@@ -192,7 +258,10 @@ impl SessionTask {
         let deadline = Instant::now() + self.context.terms.lease;
         tokio::spawn(async move {
             let (reply, entry) = match cluster.propose(command, deadline).await {
-                Ok(proposed) => (proposed.reply.map_err(|rejection| rejection.code), proposed.log_index),
+                Ok(proposed) => (
+                    proposed.reply.map_err(|rejection| rejection.code),
+                    proposed.log_index,
+                ),
                 Err(error) => (Err(error.code()), 0),
             };
             if let Some(response) = response(reply, entry) {
@@ -203,25 +272,49 @@ impl SessionTask {
     }
 
     fn time_to_next_action(&self) -> Duration {
-        let until = self.lease.poll_timeout().map(|(at, _)| at.saturating_since(clock::boot()));
+        let until = self
+            .lease
+            .poll_timeout()
+            .map(|(at, _)| at.saturating_since(clock::boot()));
         until.unwrap_or(self.context.terms.renew).max(SLEEP_MIN)
     }
 
-    /// Ends the session at a planned stop, so that successors need not wait for the lease to expire.
+    /// Ends the session at a planned stop, so that successors need not wait for the lease to
+    /// expire.
     async fn end(mut self) {
         let session = self.lease.close();
         self.context.lease_handle.set(&self.lease);
         self.context.lease_handle.wait_until_disconnected().await;
         let Some(session) = session else { return };
-        // A frame that was sent just before its connection was reset can still take effect. Wait that long, because the successor starts as
-        // soon as this entry is committed.
-        sleep(self.context.write_timeout.max(EffectTimes::of(&self.site).any)).await;
-        let command = LogCommand::EndSession { node: self.context.me, session };
-        let ended = timeout(END_SESSION_TIMEOUT, self.context.cluster.propose(command, Instant::now() + END_SESSION_TIMEOUT)).await;
+        // A frame that was sent just before its connection was reset can still take effect. Wait
+        // that long, because the successor starts as soon as this entry is committed.
+        sleep(
+            self.context
+                .write_timeout
+                .max(EffectTimes::of(&self.site).any),
+        )
+        .await;
+        let command = LogCommand::EndSession {
+            node: self.context.me,
+            session,
+        };
+        let ended = timeout(
+            END_SESSION_TIMEOUT,
+            self.context
+                .cluster
+                .propose(command, Instant::now() + END_SESSION_TIMEOUT),
+        )
+        .await;
         if matches!(ended, Ok(Ok(_))) {
-            tracing::info!(session = session.0, "ended the session: other nodes may take over its devices immediately");
+            tracing::info!(
+                session = session.0,
+                "ended the session: other nodes may take over its devices immediately"
+            );
         } else {
-            tracing::warn!(session = session.0, "failed to end the session; it will expire by itself");
+            tracing::warn!(
+                session = session.0,
+                "failed to end the session; it will expire by itself"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The node's resources that segment owners use: the replicated state, the lease, and the destinations of samples and reports.
+//! The node's resources that segment owners use: the replicated state, the lease, and the
+//! destinations of samples and reports.
 
 use super::bus_registry::BusRegistry;
 use crate::health::Health;
@@ -58,19 +59,33 @@ pub struct OwnerContext {
 }
 
 impl OwnerContext {
-    /// Returns how long a write to any device of the site can still take effect after its connection was reset.
+    /// Returns how long a write to any device of the site can still take effect after its
+    /// connection was reset.
     #[must_use]
     pub fn max_write_effect(&self) -> Duration {
-        self.write_timeout.max(self.cluster.read(|machine| effect::longest(machine.site().devices.values())))
+        self.write_timeout.max(
+            self.cluster
+                .read(|machine| effect::longest(machine.site().devices.values())),
+        )
     }
 
     /// Starts recording a segment. `reason` tells users why this node is polling it.
     #[must_use]
-    pub fn start_recording(&self, segment: &str, epoch: Epoch, reason: &str, site: &Arc<SiteSpec>) -> Recording {
-        let stream = StreamId { segment: segment.to_owned(), epoch };
+    pub fn start_recording(
+        &self,
+        segment: &str,
+        epoch: Epoch,
+        reason: &str,
+        site: &Arc<SiteSpec>,
+    ) -> Recording {
+        let stream = StreamId {
+            segment: segment.to_owned(),
+            epoch,
+        };
         if reason == TakeoverCause::Restarted.describe().as_str() {
             self.recorder.report_restart(segment, site, clock::boot());
         }
-        self.recorder.record(stream, self.name.as_str(), reason, site, clock::boot())
+        self.recorder
+            .record(stream, self.name.as_str(), reason, site, clock::boot())
     }
 }

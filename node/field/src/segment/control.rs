@@ -6,8 +6,9 @@
 //!  outstanding commands -------+--> one job each ---> bus
 //! ```
 //!
-//! The state machines in `labkeeper_ownership` make all decisions. At a planned handover, the task starts no more jobs, and stays until
-//! the buses have closed. If the lease is lost, the task is aborted, because it must not wait for anything.
+//! The state machines in `labkeeper_ownership` make all decisions. At a planned handover, the task
+//! starts no more jobs, and stays until the buses have closed. If the lease is lost, the task is
+//! aborted, because it must not wait for anything.
 
 use super::Segment;
 use super::overrides::Override;
@@ -33,9 +34,11 @@ use std::time::Duration;
 use tokio::task::{Id, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// How often the takeover's timeout is checked. It is a tenth of the delay that a user would notice in a takeover.
+/// How often the takeover's timeout is checked. It is a tenth of the delay that a user would notice
+/// in a takeover.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The time without progress after which the supervisor considers this task hung. It is 50 times [`CHECK_INTERVAL`].
+/// The time without progress after which the supervisor considers this task hung. It is 50 times
+/// [`CHECK_INTERVAL`].
 pub const HANG_AFTER: Duration = Duration::from_secs(5);
 
 /// Controls a segment for one epoch.
@@ -53,8 +56,9 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ctx.ready();
     control.update_takeover();
-    // The loop runs after each applied entry, and a job that it starts usually runs only once the loop waits again. Work that visits every
-    // bus therefore belongs in a branch below, or it would delay each setpoint.
+    // The loop runs after each applied entry, and a job that it starts usually runs only once the
+    // loop waits again. Work that visits every bus therefore belongs in a branch below, or it would
+    // delay each setpoint.
     loop {
         ctx.progress();
         control.handle_takeover_events();
@@ -81,7 +85,8 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             changed = applied.changed() => if changed.is_err() { return Ok(()) },
         }
     }
-    // The segment has a successor, so each job exits before its next step. The lease can still end while the buses close.
+    // The segment has a successor, so each job exits before its next step. The lease can still end
+    // while the buses close.
     loop {
         ctx.progress();
         tokio::select! {
@@ -92,14 +97,18 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     }
 }
 
-/// Returns a stream that yields a bus whenever its milestones change. Polling it visits only the buses that have changed.
+/// Returns a stream that yields a bus whenever its milestones change. Polling it visits only the
+/// buses that have changed.
 fn milestone_changes(segment: &Segment) -> SelectAll<BoxStream<'static, BusHandle>> {
     let mut changes = SelectAll::new();
     for (_, handle) in segment.buses() {
-        let bus_changes = unfold((handle.clone(), handle.watch_milestones()), |(bus, mut milestones)| async move {
-            milestones.changed().await.ok()?;
-            Some((bus.clone(), (bus, milestones)))
-        });
+        let bus_changes = unfold(
+            (handle.clone(), handle.watch_milestones()),
+            |(bus, mut milestones)| async move {
+                milestones.changed().await.ok()?;
+                Some((bus.clone(), (bus, milestones)))
+            },
+        );
         changes.push(bus_changes.boxed());
     }
     changes
@@ -112,21 +121,24 @@ fn good_value(segment: &Segment, tag: &TagPath) -> Option<Value> {
 
 struct Control {
     segment: Arc<Segment>,
-    /// The log index that was applied when this task started. Commands up to this index are inherited, because an earlier owner may have
-    /// started them (A7).
+    /// The log index that was applied when this task started. Commands up to this index are
+    /// inherited, because an earlier owner may have started them (A7).
     inherited_until: LogIndex,
     /// When this task started, or an edit last interrupted a job.
     inherited_at: Instant,
     takeover: Takeover,
     earlier_trips: EarlierTrips,
-    /// The running command jobs. There is at most one per tag, because a newer setpoint supersedes the older one.
+    /// The running command jobs. There is at most one per tag, because a newer setpoint supersedes
+    /// the older one.
     jobs: JoinSet<()>,
-    /// The commands for which a job was started, with the task id while it runs. A finished job's entry is kept until its last report is in
-    /// the replicated state. Until then, the command looks as if it had not been executed.
+    /// The commands for which a job was started, with the task id while it runs. A finished job's
+    /// entry is kept until its last report is in the replicated state. Until then, the command
+    /// looks as if it had not been executed.
     started: BTreeMap<CommandId, Option<Id>>,
     /// The log index from which commands may still need a job. Each periodic check resets it.
     cursor: LogIndex,
-    /// The commands in `started` whose device has restarted. Each gets a new job when its old one has ended.
+    /// The commands in `started` whose device has restarted. Each gets a new job when its old one
+    /// has ended.
     interrupted: BTreeSet<CommandId>,
     /// The immediate writes for takeover policies: at most one per tag.
     writes: JoinSet<(PolicyWrite, bool)>,
@@ -136,10 +148,21 @@ struct Control {
 
 impl Control {
     fn new(segment: Arc<Segment>) -> Self {
-        let inherited_until = segment.context.cluster.read(labkeeper_machine::Machine::applied);
-        let takeover =
-            Takeover::new(&segment.site, &segment.name, |device| capabilities(device).is_controlled, clock::now(), clock::boot());
-        let earlier_trips = segment.context.cluster.read(|machine| EarlierTrips::new(machine, &segment.name, segment.epoch));
+        let inherited_until = segment
+            .context
+            .cluster
+            .read(labkeeper_machine::Machine::applied);
+        let takeover = Takeover::new(
+            &segment.site,
+            &segment.name,
+            |device| capabilities(device).is_controlled,
+            clock::now(),
+            clock::boot(),
+        );
+        let earlier_trips = segment
+            .context
+            .cluster
+            .read(|machine| EarlierTrips::new(machine, &segment.name, segment.epoch));
         let (jobs, writes, long_writes) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
         Self {
             segment,
@@ -160,12 +183,25 @@ impl Control {
     fn follow_edit(&mut self) {
         let segment = self.segment.current();
         let old = std::mem::replace(&mut self.segment, Arc::clone(&segment));
-        let next = Takeover::new(&segment.site, &segment.name, |device| capabilities(device).is_controlled, clock::now(), clock::boot());
-        self.takeover.reconfigure(next, |device| segment.continues(&old, device));
+        let next = Takeover::new(
+            &segment.site,
+            &segment.name,
+            |device| capabilities(device).is_controlled,
+            clock::now(),
+            clock::boot(),
+        );
+        self.takeover
+            .reconfigure(next, |device| segment.continues(&old, device));
         let interrupted_before = self.interrupted.len();
         segment.context.cluster.read(|machine| {
-            let has_restarted = |tag: &TagPath| Name::new(tag.device()).is_ok_and(|device| !segment.continues(&old, &device));
-            self.interrupted.extend(self.started.keys().filter(|id| machine.command(id).is_some_and(|record| has_restarted(&record.tag))));
+            let has_restarted = |tag: &TagPath| {
+                Name::new(tag.device()).is_ok_and(|device| !segment.continues(&old, &device))
+            };
+            self.interrupted.extend(self.started.keys().filter(|id| {
+                machine
+                    .command(id)
+                    .is_some_and(|record| has_restarted(&record.tag))
+            }));
         });
         if self.interrupted.len() > interrupted_before {
             self.inherited_at = Instant::now();
@@ -174,22 +210,38 @@ impl Control {
 
     /// Updates the takeover of all devices that have not been read yet.
     fn update_takeover(&mut self) {
-        let unread = self.takeover.stages().filter(|(_, stage)| *stage < Stage::Reconciling);
+        let unread = self
+            .takeover
+            .stages()
+            .filter(|(_, stage)| *stage < Stage::Reconciling);
         let unread: Vec<Name> = unread.map(|(device, _)| device.clone()).collect();
         self.update_takeover_of(unread.iter());
     }
 
-    /// Passes the milestones of some devices (connected, claimed and first read) from their buses to the takeover. Every device causes a
-    /// call, so the work of a call must not grow with the segment.
+    /// Passes the milestones of some devices (connected, claimed and first read) from their buses
+    /// to the takeover. Every device causes a call, so the work of a call must not grow with the
+    /// segment.
     fn update_takeover_of<'d>(&mut self, devices: impl Iterator<Item = &'d Name>) {
         let now = clock::now();
         let segment = Arc::clone(&self.segment);
         for device in devices {
-            if self.takeover.stage(device.as_str()).is_none_or(|stage| stage >= Stage::Reconciling) || segment.is_stopping(device) {
+            if self
+                .takeover
+                .stage(device.as_str())
+                .is_none_or(|stage| stage >= Stage::Reconciling)
+                || segment.is_stopping(device)
+            {
                 continue;
             }
-            let Some(bus) = segment.bus_of(device) else { continue };
-            let milestones = bus.watch_milestones().borrow().get(device).copied().unwrap_or_default();
+            let Some(bus) = segment.bus_of(device) else {
+                continue;
+            };
+            let milestones = bus
+                .watch_milestones()
+                .borrow()
+                .get(device)
+                .copied()
+                .unwrap_or_default();
             if milestones.connected_at.is_some() {
                 self.takeover.handle_connected(device, now);
             }
@@ -202,41 +254,77 @@ impl Control {
                 self.takeover.handle_read(device, decisions, now);
             }
         }
-        for (interlock, reason) in self.earlier_trips.take_trips(&segment.site, &|tag| good_value(&segment, tag), clock::boot()) {
+        for (interlock, reason) in self.earlier_trips.take_trips(
+            &segment.site,
+            &|tag| good_value(&segment, tag),
+            clock::boot(),
+        ) {
             segment.interlocks.trip(&interlock, reason);
         }
         self.takeover.handle_timeout(clock::boot());
     }
 
-    /// Decides about the setpoints of a device that has just been read. Inherited work must not undo an earlier owner's safe values.
+    /// Decides about the setpoints of a device that has just been read. Inherited work must not
+    /// undo an earlier owner's safe values.
     fn reconcile(&mut self, device: &Name) -> Vec<(TagPath, Decision)> {
         let (segment, now) = (&self.segment, clock::boot());
         let readings = segment.readings(device);
-        let mut decisions = segment.context.cluster.read(|machine| reconcile_device(machine, device, &readings));
-        for output in self.earlier_trips.handle_read(&segment.site, device, &|tag| good_value(segment, tag), now) {
+        let mut decisions = segment
+            .context
+            .cluster
+            .read(|machine| reconcile_device(machine, device, &readings));
+        for output in self.earlier_trips.handle_read(
+            &segment.site,
+            device,
+            &|tag| good_value(segment, tag),
+            now,
+        ) {
             if let Some((_, decision)) = decisions.iter_mut().find(|(tag, _)| *tag == output.tag) {
                 if let ReconcileOutcome::Reasserted { actual } = decision.outcome.clone()
                     && output.forbids_reassert()
                 {
-                    *decision = Decision { outcome: ReconcileOutcome::DrivenSafe { actual }, write: None };
+                    *decision = Decision {
+                        outcome: ReconcileOutcome::DrivenSafe { actual },
+                        write: None,
+                    };
                 }
                 // A setpoint with a decision has no open command.
                 continue;
             }
-            if segment.context.cluster.read(|machine| output.is_left_to_outage_check(machine)) {
+            if segment
+                .context
+                .cluster
+                .read(|machine| output.is_left_to_outage_check(machine))
+            {
                 continue;
             }
             let (applied, code) = (self.inherited_until, ErrorCode::WriteFailed);
             let reason = "the tag went to its safe value before the takeover, after the command was accepted".to_owned();
-            segment.overrides.insert(output.tag, Override { safe: output.safe, applied, blocks_until: now, code, reason });
+            segment.overrides.insert(
+                output.tag,
+                Override {
+                    safe: output.safe,
+                    applied,
+                    blocks_until: now,
+                    code,
+                    reason,
+                },
+            );
         }
-        // A correction of the time can precede the takeover, which then looks short. A clock that was set late is therefore not enough.
+        // A correction of the time can precede the takeover, which then looks short. A clock that
+        // was set late is therefore not enough.
         if StartClock::of(&segment.context.cluster) != StartClock::Trusted {
             for (tag, decision) in &mut decisions {
                 if let ReconcileOutcome::Reasserted { actual } = decision.outcome.clone()
-                    && segment.context.cluster.read(|machine| machine.has_reassert_limit(tag))
+                    && segment
+                        .context
+                        .cluster
+                        .read(|machine| machine.has_reassert_limit(tag))
                 {
-                    *decision = Decision { outcome: ReconcileOutcome::Held { actual }, write: None };
+                    *decision = Decision {
+                        outcome: ReconcileOutcome::Held { actual },
+                        write: None,
+                    };
                 }
             }
         }
@@ -249,14 +337,28 @@ impl Control {
         while let Some(event) = self.takeover.poll_event() {
             match event {
                 Event::Write { device, tag, value } => self.apply_policy(&device, &tag, value),
-                Event::Enabled { device } => tracing::info!(segment = segment.name, %device, epoch = segment.epoch.0, "control enabled"),
+                Event::Enabled { device } => {
+                    tracing::info!(segment = segment.name, %device, epoch = segment.epoch.0, "control enabled")
+                }
                 Event::Reconciled(outcomes) => {
                     let (node, epoch) = (segment.context.me, segment.epoch);
-                    segment.report(LogCommand::ReportReconciled { node, segment: segment.name.clone(), epoch, outcomes });
+                    segment.report(LogCommand::ReportReconciled {
+                        node,
+                        segment: segment.name.clone(),
+                        epoch,
+                        outcomes,
+                    });
                 }
                 Event::Completed(report) => {
-                    let TakeoverReport { connected, read, enabled, devices_reached, devices } = report;
-                    let (node, segment_name, epoch) = (segment.context.me, segment.name.clone(), segment.epoch);
+                    let TakeoverReport {
+                        connected,
+                        read,
+                        enabled,
+                        devices_reached,
+                        devices,
+                    } = report;
+                    let (node, segment_name, epoch) =
+                        (segment.context.me, segment.name.clone(), segment.epoch);
                     let takeover_report = LogCommand::ReportTakeover {
                         node,
                         segment: segment_name,
@@ -273,33 +375,42 @@ impl Control {
         }
     }
 
-    /// Starts the write that a takeover policy requires. The device's commands wait only for a single, immediate write.
+    /// Starts the write that a takeover policy requires. The device's commands wait only for a
+    /// single, immediate write.
     fn apply_policy(&mut self, device: &Name, tag: &TagPath, value: Value) {
         let Some(policy) = PolicyWrite::new(&self.segment, device, tag, value) else {
-            return self.takeover.handle_written(device, tag, false, clock::now());
+            return self
+                .takeover
+                .handle_written(device, tag, false, clock::now());
         };
         if !policy.is_immediate() {
-            self.takeover.handle_written(device, tag, true, clock::now());
+            self.takeover
+                .handle_written(device, tag, true, clock::now());
             return self.continue_policy(policy, None);
         }
         let job = self.segment.register_job(device);
         self.writes.spawn(async move {
             let _job = job;
-            let written = policy.attempt().await.inspect_err(|error| tracing::warn!(tag = %policy.tag, %error, "a takeover write failed"));
+            let written = policy.attempt().await.inspect_err(
+                |error| tracing::warn!(tag = %policy.tag, %error, "a takeover write failed"),
+            );
             (policy, written.is_ok())
         });
     }
 
     fn handle_write_result(&mut self, written: Option<(PolicyWrite, bool)>) {
-        let Some((policy, is_written)) = written else { return };
-        self.takeover.handle_written(&policy.device, &policy.tag, is_written, clock::now());
+        let Some((policy, is_written)) = written else {
+            return;
+        };
+        self.takeover
+            .handle_written(&policy.device, &policy.tag, is_written, clock::now());
         if policy.is_safe_value {
             self.continue_policy(policy, Some(is_written));
         }
     }
 
-    /// Runs a policy beside the device's commands. `is_written` is the result of its immediate write, if it had one. The final result is
-    /// reported if the takeover has reported another one.
+    /// Runs a policy beside the device's commands. `is_written` is the result of its immediate
+    /// write, if it had one. The final result is reported if the takeover has reported another one.
     fn continue_policy(&mut self, mut policy: PolicyWrite, is_written: Option<bool>) {
         let segment = Arc::clone(&self.segment);
         let job = segment.register_job(&policy.device);
@@ -321,12 +432,18 @@ impl Control {
         });
     }
 
-    /// Removes the entries of finished jobs whose outcome is in the replicated state, and has all open commands examined again.
+    /// Removes the entries of finished jobs whose outcome is in the replicated state, and has all
+    /// open commands examined again.
     fn review_jobs(&mut self) {
         let segment = &self.segment;
-        let outstanding: BTreeSet<CommandId> =
-            segment.context.cluster.read(|machine| machine.outstanding(&segment.name).map(|record| record.id).collect());
-        self.started.retain(|id, running| running.is_some() || outstanding.contains(id));
+        let outstanding: BTreeSet<CommandId> = segment.context.cluster.read(|machine| {
+            machine
+                .outstanding(&segment.name)
+                .map(|record| record.id)
+                .collect()
+        });
+        self.started
+            .retain(|id, running| running.is_some() || outstanding.contains(id));
         self.interrupted.retain(|id| self.started.contains_key(id));
         self.cursor = 0;
     }
@@ -335,23 +452,45 @@ impl Control {
     fn start_jobs(&mut self) {
         let segment = Arc::clone(&self.segment);
         let executable: Vec<_> = segment.context.cluster.read(|machine| {
-            // A command that was accepted under a newer configuration must not be sent with this one.
+            // A command that was accepted under a newer configuration must not be sent with this
+            // one.
             if !Arc::ptr_eq(machine.site(), &segment.site) {
                 return vec![];
             }
-            let has_job = |id: &CommandId| self.started.get(id).is_some_and(|running| running.is_some() || !self.interrupted.contains(id));
+            let has_job = |id: &CommandId| {
+                self.started
+                    .get(id)
+                    .is_some_and(|running| running.is_some() || !self.interrupted.contains(id))
+            };
             let (now, inherited_for) = (clock::now(), self.inherited_at.elapsed());
             let is_overdue = |record: &TagCommand| {
-                let is_inherited = self.interrupted.contains(&record.id) || record.log_index <= self.inherited_until;
+                let is_inherited = self.interrupted.contains(&record.id)
+                    || record.log_index <= self.inherited_until;
                 assignment::is_overdue(machine, record, now, is_inherited.then_some(inherited_for))
             };
-            let commands = assignment::commands_from(machine, &segment.name, &self.takeover, &mut self.cursor, has_job, is_overdue);
-            commands.into_iter().map(|(record, verification)| (is_overdue(&record), record, verification)).collect()
+            let commands = assignment::commands_from(
+                machine,
+                &segment.name,
+                &self.takeover,
+                &mut self.cursor,
+                has_job,
+                is_overdue,
+            );
+            commands
+                .into_iter()
+                .map(|(record, verification)| (is_overdue(&record), record, verification))
+                .collect()
         });
         for (is_overdue, record, verification) in executable {
-            let Some(runner) = Runner::new(Arc::clone(&segment), Arc::clone(&record), is_overdue) else { continue };
-            let is_inherited = self.interrupted.remove(&record.id) || record.log_index <= self.inherited_until;
-            let Some(execution) = Execution::for_command(&segment, &record, verification, is_inherited) else {
+            let Some(runner) = Runner::new(Arc::clone(&segment), Arc::clone(&record), is_overdue)
+            else {
+                continue;
+            };
+            let is_inherited =
+                self.interrupted.remove(&record.id) || record.log_index <= self.inherited_until;
+            let Some(execution) =
+                Execution::for_command(&segment, &record, verification, is_inherited)
+            else {
                 continue;
             };
             let running = self.jobs.spawn(async move { execution.run(&runner).await });
@@ -360,7 +499,11 @@ impl Control {
     }
 
     fn mark_job_finished(&mut self, ended: Id) {
-        if let Some(running) = self.started.values_mut().find(|running| **running == Some(ended)) {
+        if let Some(running) = self
+            .started
+            .values_mut()
+            .find(|running| **running == Some(ended))
+        {
             *running = None;
         }
     }

@@ -1,7 +1,9 @@
-//! Applies a new site configuration to a segment, by deriving the next snapshot from the current one (ADR 0059).
+//! Applies a new site configuration to a segment, by deriving the next snapshot from the current
+//! one (ADR 0059).
 //!
-//! The snapshots share the interlocks, the readings and everything that belongs to unchanged devices. The segment's tasks follow the newest
-//! snapshot. A job keeps the one with which it started, and stops if its own device changes.
+//! The snapshots share the interlocks, the readings and everything that belongs to unchanged
+//! devices. The segment's tasks follow the newest snapshot. A job keeps the one with which it
+//! started, and stops if its own device changes.
 
 use super::Segment;
 use super::reconfigure::{SegmentEdit, keeps_reading};
@@ -11,17 +13,22 @@ use labkeeper_model::site::SiteSpec;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The control of one device with one configuration. The value says whether it is stopping, and each job holds a receiver.
+/// The control of one device with one configuration. The value says whether it is stopping, and
+/// each job holds a receiver.
 pub(super) type DeviceRun = watch::Sender<bool>;
 
 impl Segment {
     /// Returns the newest snapshot of this segment.
     #[must_use]
     pub fn current(self: &Arc<Self>) -> Arc<Self> {
-        self.newest.borrow().upgrade().unwrap_or_else(|| Arc::clone(self))
+        self.newest
+            .borrow()
+            .upgrade()
+            .unwrap_or_else(|| Arc::clone(self))
     }
 
-    /// Returns whether a device's jobs must end, because its configuration has changed since this snapshot or the segment is stopping.
+    /// Returns whether a device's jobs must end, because its configuration has changed since this
+    /// snapshot or the segment is stopping.
     #[must_use]
     pub fn is_stopping(&self, device: &Name) -> bool {
         self.runs.get(device).is_none_or(|run| *run.borrow())
@@ -30,7 +37,10 @@ impl Segment {
     /// Returns whether a device has run without a restart since an earlier snapshot.
     #[must_use]
     pub fn continues(&self, earlier: &Self, device: &Name) -> bool {
-        self.runs.get(device).zip(earlier.runs.get(device)).is_some_and(|(run, earlier)| run.same_channel(earlier))
+        self.runs
+            .get(device)
+            .zip(earlier.runs.get(device))
+            .is_some_and(|(run, earlier)| run.same_channel(earlier))
     }
 
     /// Registers a job. A planned stop of the device waits until the result is dropped.
@@ -45,9 +55,13 @@ impl Segment {
         }
     }
 
-    /// Retires the changed devices, and returns the snapshot for `site`. Its new buses have not started, and the old ones still run.
+    /// Retires the changed devices, and returns the snapshot for `site`. Its new buses have not
+    /// started, and the old ones still run.
     pub(super) fn edited(&self, site: &Arc<SiteSpec>, edit: &SegmentEdit) -> Self {
-        let mut next = Self { site: Arc::clone(site), ..self.clone() };
+        let mut next = Self {
+            site: Arc::clone(site),
+            ..self.clone()
+        };
         for device in &edit.changed {
             self.stop_jobs(device);
             self.bus_of(device).inspect(|bus| bus.retire(device));
@@ -56,14 +70,21 @@ impl Segment {
         if edit.changed.is_empty() {
             self.recording.apply_config(site);
         } else {
-            self.raw_readings
-                .reconfigure(site, &self.name, |tag| !edit.changed.contains(tag.device()) || keeps_reading(&self.site, site, tag));
+            self.raw_readings.reconfigure(site, &self.name, |tag| {
+                !edit.changed.contains(tag.device()) || keeps_reading(&self.site, site, tag)
+            });
             self.alarm_feed.set_tags(self.raw_readings.tags());
-            self.calculator.reconfigure(site, &self.name, &self.raw_readings);
-            next.recording = Arc::new(self.context.recorder.continue_recording(&self.recording, site, clock::boot()));
+            self.calculator
+                .reconfigure(site, &self.name, &self.raw_readings);
+            next.recording = Arc::new(self.context.recorder.continue_recording(
+                &self.recording,
+                site,
+                clock::boot(),
+            ));
         }
         self.interlocks.reconfigure(site, &self.name);
-        next.buses.retain(|address, _| !edit.addresses.contains_key(address));
+        next.buses
+            .retain(|address, _| !edit.addresses.contains_key(address));
         next.open_devices();
         next
     }

@@ -1,4 +1,5 @@
-//! Evaluates the interlocks of one segment under one epoch, periodically and immediately before each write.
+//! Evaluates the interlocks of one segment under one epoch, periodically and immediately before
+//! each write.
 //!
 //! ```text
 //!   inputs ──► requirement ──► Interlock (pure) ──► verdict ──► report, safe values          every evaluation
@@ -6,9 +7,11 @@
 //!   replicated state: latched, defeated ┘
 //! ```
 //!
-//! A [`Monitor`] evaluates the readings in between. Its violations are collected at each periodic evaluation and before each write.
+//! A [`Monitor`] evaluates the readings in between. Its violations are collected at each periodic
+//! evaluation and before each write.
 //!
-//! The evaluation uses the readings available on this node, so it also works while there is no leader. It is not a safety system.
+//! The evaluation uses the readings available on this node, so it also works while there is no
+//! leader. It is not a safety system.
 //!
 //! This module does not depend on buses.
 
@@ -22,7 +25,9 @@ use labkeeper_machine::Machine;
 use labkeeper_machine::interlocks::Verdict as ReportedVerdict;
 use labkeeper_model::site::{InterlockSpec, SiteSpec};
 use labkeeper_model::{Epoch, Moment, Name, TagPath, Value};
-use labkeeper_ownership::interlock::{Interlock, RecordedInterlock, Requirement, Verdict, block_reason, of_segment, safe_values};
+use labkeeper_ownership::interlock::{
+    Interlock, RecordedInterlock, Requirement, Verdict, block_reason, of_segment, safe_values,
+};
 use labkeeper_raft::Cluster;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,12 +75,14 @@ struct InterlockEntry {
     monitor: Option<Arc<Monitor>>,
     /// It outlives a configuration change that keeps the requirement.
     state: Arc<Mutex<Interlock>>,
-    /// The inputs whose devices have restarted and not delivered them yet, each with the time of the restart and the end of its grace.
+    /// The inputs whose devices have restarted and not delivered them yet, each with the time of
+    /// the restart and the end of its grace.
     awaited: Mutex<BTreeMap<TagPath, (Moment, Moment)>>,
 }
 
 impl InterlockEntry {
-    /// Keeps an indeterminate requirement from tripping the interlock while the device of an input restarts.
+    /// Keeps an indeterminate requirement from tripping the interlock while the device of an input
+    /// restarts.
     fn excuse(&self, requirement: &Requirement, state: &mut Interlock, record: RecordedInterlock) {
         if matches!(requirement, Requirement::Indeterminate(_))
             && let Some(until) = self.awaited.lock().values().map(|(_, until)| *until).max()
@@ -87,7 +94,11 @@ impl InterlockEntry {
     /// Trips the interlock if a reading since the last call violated the requirement.
     fn handle_violation(&self, record: RecordedInterlock) {
         let mut state = self.state.lock();
-        let requirement = match self.monitor.as_ref().and_then(|monitor| monitor.take_violation()) {
+        let requirement = match self
+            .monitor
+            .as_ref()
+            .and_then(|monitor| monitor.take_violation())
+        {
             Some(Violation::False) => Requirement::Violated(self.not_met.clone()),
             Some(Violation::Undecidable(reason)) => Requirement::Indeterminate(reason),
             None => return,
@@ -113,15 +124,28 @@ pub struct InterlockEvaluation {
 impl InterlockEvaluator {
     /// Creates the evaluator for a segment at the start of an epoch.
     #[must_use]
-    pub fn new(cluster: Cluster, site: &Arc<SiteSpec>, segment: &str, epoch: Epoch, inputs: TagInputs) -> Self {
+    pub fn new(
+        cluster: Cluster,
+        site: &Arc<SiteSpec>,
+        segment: &str,
+        epoch: Epoch,
+        inputs: TagInputs,
+    ) -> Self {
         let time_corrections = Mutex::new(cluster.read(Machine::time_corrections));
-        let evaluator = Self { cluster, epoch, inputs, config: RwLock::default(), time_corrections };
+        let evaluator = Self {
+            cluster,
+            epoch,
+            inputs,
+            config: RwLock::default(),
+            time_corrections,
+        };
         evaluator.reconfigure(site, segment);
         evaluator
     }
 
-    /// Changes to the interlocks of a new configuration. An interlock with the same requirement keeps its verdict. A new one is evaluated at
-    /// once, so that it interrupts no command if it holds.
+    /// Changes to the interlocks of a new configuration. An interlock with the same requirement
+    /// keeps its verdict. A new one is evaluated at once, so that it interrupts no command if it
+    /// holds.
     pub fn reconfigure(&self, site: &Arc<SiteSpec>, segment: &str) {
         let old = self.config();
         let mut changed = ChangedInputs::new(&old.site, site);
@@ -131,30 +155,60 @@ impl InterlockEvaluator {
                 name: name.clone(),
                 tags: spec.tags.iter().cloned().collect(),
                 safe_values: safe_values(site, name),
-                require: Expression::condition(&spec.require, site.as_ref()).map_err(|error| error.to_string()),
-                not_met: format!("its requirement is not met: {}", Vec::from_iter(spec.require.split_whitespace()).join(" ")),
+                require: Expression::condition(&spec.require, site.as_ref())
+                    .map_err(|error| error.to_string()),
+                not_met: format!(
+                    "its requirement is not met: {}",
+                    Vec::from_iter(spec.require.split_whitespace()).join(" ")
+                ),
                 max_age: spec.max_age,
                 monitor: None,
                 state: Arc::new(Mutex::new(Interlock::new(spec, clock::boot()))),
                 awaited: Mutex::default(),
             };
             let times = (clock::boot(), entry.state.lock().grace_until());
-            let restarted = entry.require.iter().flat_map(Expression::tags).filter(|tag| changed.contains(tag));
+            let restarted = entry
+                .require
+                .iter()
+                .flat_map(Expression::tags)
+                .filter(|tag| changed.contains(tag));
             entry.awaited = Mutex::new(restarted.map(|tag| (tag, times)).collect());
-            self.start(&mut entry, spec, site, old.interlocks.iter().find(|old| old.name == *name));
+            self.start(
+                &mut entry,
+                spec,
+                site,
+                old.interlocks.iter().find(|old| old.name == *name),
+            );
             interlocks.push(entry);
         }
         let guarded = interlocks.iter().flat_map(|interlock| &interlock.tags);
-        let safe = guarded.filter_map(|tag| Some((tag.clone(), site.tag(tag)?.1.safe.clone()?))).collect();
-        *self.config.write() = Arc::new(Config { site: Arc::clone(site), interlocks, safe });
+        let safe = guarded
+            .filter_map(|tag| Some((tag.clone(), site.tag(tag)?.1.safe.clone()?)))
+            .collect();
+        *self.config.write() = Arc::new(Config {
+            site: Arc::clone(site),
+            interlocks,
+            safe,
+        });
     }
 
-    /// Gives a new entry its monitor, and either the state of the `previous` entry or its first verdict.
-    fn start(&self, entry: &mut InterlockEntry, spec: &InterlockSpec, site: &SiteSpec, previous: Option<&InterlockEntry>) {
+    /// Gives a new entry its monitor, and either the state of the `previous` entry or its first
+    /// verdict.
+    fn start(
+        &self,
+        entry: &mut InterlockEntry,
+        spec: &InterlockSpec,
+        site: &SiteSpec,
+        previous: Option<&InterlockEntry>,
+    ) {
         let record = self.recorded(&entry.name);
         let previous = previous.filter(|previous| previous.require == entry.require);
         entry.monitor = match previous {
-            Some(previous) if previous.max_age == entry.max_age && entry.awaited.get_mut().is_empty() => previous.monitor.clone(),
+            Some(previous)
+                if previous.max_age == entry.max_age && entry.awaited.get_mut().is_empty() =>
+            {
+                previous.monitor.clone()
+            }
             _ => entry
                 .require
                 .clone()
@@ -163,7 +217,10 @@ impl InterlockEvaluator {
                 .inspect(|monitor| self.inputs.connect(monitor)),
         };
         if let Some(previous) = previous {
-            previous.monitor.as_ref().inspect(|monitor| monitor.flush(clock::boot()));
+            previous
+                .monitor
+                .as_ref()
+                .inspect(|monitor| monitor.flush(clock::boot()));
             previous.handle_violation(record);
             for (tag, times) in previous.awaited.lock().iter() {
                 entry.awaited.get_mut().entry(tag.clone()).or_insert(*times);
@@ -172,7 +229,10 @@ impl InterlockEvaluator {
             entry.state.lock().reconfigure(spec);
         } else {
             let requirement = self.evaluate(entry);
-            entry.state.lock().handle(requirement, record, clock::boot());
+            entry
+                .state
+                .lock()
+                .handle(requirement, record, clock::boot());
         }
     }
 
@@ -180,7 +240,8 @@ impl InterlockEvaluator {
         Arc::clone(&self.config.read())
     }
 
-    /// Starts a grace for all inputs if the site time has been corrected. Samples from other segments look old until new ones arrive.
+    /// Starts a grace for all inputs if the site time has been corrected. Samples from other
+    /// segments look old until new ones arrive.
     fn await_inputs_after_time_correction(&self) {
         let corrections = self.cluster.read(Machine::time_corrections);
         let mut known = self.time_corrections.lock();
@@ -191,7 +252,13 @@ impl InterlockEvaluator {
         let (config, now) = (self.config(), clock::boot());
         for interlock in &config.interlocks {
             let times = (now, Interlock::grace_end(interlock.max_age, now));
-            interlock.awaited.lock().extend(interlock.require.iter().flat_map(Expression::tags).map(|tag| (tag, times)));
+            interlock.awaited.lock().extend(
+                interlock
+                    .require
+                    .iter()
+                    .flat_map(Expression::tags)
+                    .map(|tag| (tag, times)),
+            );
         }
     }
 
@@ -199,7 +266,11 @@ impl InterlockEvaluator {
     fn update_awaited(&self, interlock: &InterlockEntry) {
         interlock.awaited.lock().retain(|tag, (since, until)| {
             let now = clock::boot();
-            now < *until && self.inputs.last_good(tag).is_none_or(|(_, age)| age >= now.saturating_since(*since))
+            now < *until
+                && self
+                    .inputs
+                    .last_good(tag)
+                    .is_none_or(|(_, age)| age >= now.saturating_since(*since))
         });
     }
 
@@ -212,8 +283,16 @@ impl InterlockEvaluator {
     /// Trips an interlock as a momentary violation would.
     pub(super) fn trip(&self, name: &Name, reason: String) {
         let record = self.recorded(name);
-        if let Some(interlock) = self.config().interlocks.iter().find(|interlock| interlock.name == *name) {
-            interlock.state.lock().handle(Requirement::Violated(reason), record, clock::boot());
+        if let Some(interlock) = self
+            .config()
+            .interlocks
+            .iter()
+            .find(|interlock| interlock.name == *name)
+        {
+            interlock
+                .state
+                .lock()
+                .handle(Requirement::Violated(reason), record, clock::boot());
         }
     }
 
@@ -229,9 +308,12 @@ impl InterlockEvaluator {
                 monitor.flush(clock::boot());
             }
             interlock.handle_violation(record);
-            // A newer configuration may have renamed an input. The next evaluation uses that configuration.
+            // A newer configuration may have renamed an input. The next evaluation uses that
+            // configuration.
             let is_outdated = matches!(requirement, Requirement::Indeterminate(_))
-                && !self.cluster.read(|machine| Arc::ptr_eq(machine.site(), &config.site));
+                && !self
+                    .cluster
+                    .read(|machine| Arc::ptr_eq(machine.site(), &config.site));
             let mut state = interlock.state.lock();
             if !is_outdated {
                 interlock.excuse(&requirement, &mut state, record);
@@ -246,9 +328,17 @@ impl InterlockEvaluator {
                 evaluation.undecided.extend(interlock.tags.iter().cloned());
             }
             if state.forces(record) {
-                let forced = interlock.safe_values.iter().map(|(tag, value)| (tag.clone(), (value.clone(), interlock.name.clone())));
+                let forced = interlock
+                    .safe_values
+                    .iter()
+                    .map(|(tag, value)| (tag.clone(), (value.clone(), interlock.name.clone())));
                 evaluation.forced.extend(forced);
-                evaluation.tripped.extend(interlock.tags.iter().map(|tag| (tag.clone(), interlock.name.clone())));
+                evaluation.tripped.extend(
+                    interlock
+                        .tags
+                        .iter()
+                        .map(|tag| (tag.clone(), interlock.name.clone())),
+                );
             }
             drop(state);
             self.update_awaited(interlock);
@@ -256,39 +346,62 @@ impl InterlockEvaluator {
         evaluation
     }
 
-    /// Returns why an interlock blocks writing `value` to `tag` right now, or `None` if no interlock does. The tag's safe value is never
-    /// blocked.
+    /// Returns why an interlock blocks writing `value` to `tag` right now, or `None` if no
+    /// interlock does. The tag's safe value is never blocked.
     #[must_use]
     pub fn check_write(&self, tag: &TagPath, value: &Value) -> Option<Blocked> {
         let config = self.config();
-        if config.safe.get(tag).is_some_and(|safe| safe.within(value, 0.0)) {
+        if config
+            .safe
+            .get(tag)
+            .is_some_and(|safe| safe.within(value, 0.0))
+        {
             return None;
         }
-        config.interlocks.iter().filter(|interlock| interlock.tags.contains(tag)).find_map(|interlock| {
-            if self.cluster.read(|machine| machine.accept_as_stop(tag, Some(value), "").is_some()) {
-                return None;
-            }
-            let record = self.recorded(&interlock.name);
-            let requirement = self.evaluate(interlock);
-            interlock.handle_violation(record);
-            let mut state = interlock.state.lock();
-            interlock.excuse(&requirement, &mut state, record);
-            let reason = block_reason(state.verdict(), &requirement, record)?;
-            Some(Blocked { reason: format!("interlock {}: {reason}", interlock.name), is_known: *state.verdict() != Verdict::Unknown })
-        })
+        config
+            .interlocks
+            .iter()
+            .filter(|interlock| interlock.tags.contains(tag))
+            .find_map(|interlock| {
+                if self
+                    .cluster
+                    .read(|machine| machine.accept_as_stop(tag, Some(value), "").is_some())
+                {
+                    return None;
+                }
+                let record = self.recorded(&interlock.name);
+                let requirement = self.evaluate(interlock);
+                interlock.handle_violation(record);
+                let mut state = interlock.state.lock();
+                interlock.excuse(&requirement, &mut state, record);
+                let reason = block_reason(state.verdict(), &requirement, record)?;
+                Some(Blocked {
+                    reason: format!("interlock {}: {reason}", interlock.name),
+                    is_known: *state.verdict() != Verdict::Unknown,
+                })
+            })
     }
 
     /// Returns whether an interlock forces a tag of the device, or has no verdict yet.
     pub(super) fn restriction(&self, device: &Name) -> Option<Restriction> {
         let mut restriction = None;
         for interlock in &self.config().interlocks {
-            let Some(tag) = interlock.tags.iter().find(|tag| tag.device() == device.as_str()) else { continue };
+            let Some(tag) = interlock
+                .tags
+                .iter()
+                .find(|tag| tag.device() == device.as_str())
+            else {
+                continue;
+            };
             let record = self.recorded(&interlock.name);
             let holds = self.evaluate(interlock) == Requirement::Holds;
             interlock.handle_violation(record);
             let state = interlock.state.lock();
             if state.forces(record) {
-                return Some(Restriction::Protected(format!("the interlock {} forces {tag}", interlock.name)));
+                return Some(Restriction::Protected(format!(
+                    "the interlock {} forces {tag}",
+                    interlock.name
+                )));
             }
             // The verdict follows a violated requirement only at the next evaluation.
             let is_about_to_trip = *state.verdict() == Verdict::Healthy && !holds;
@@ -304,17 +417,25 @@ impl InterlockEvaluator {
             Ok(expression) => expression,
             Err(error) => return Requirement::Indeterminate(error.clone()),
         };
-        let evaluated = expression.eval(&InputsWithMaxAge { inputs: &self.inputs, max_age: interlock.max_age });
+        let evaluated = expression.eval(&InputsWithMaxAge {
+            inputs: &self.inputs,
+            max_age: interlock.max_age,
+        });
         self.await_inputs_after_time_correction();
         match evaluated.as_bool() {
             Some(true) => Requirement::Holds,
             Some(false) => Requirement::Violated(interlock.not_met.clone()),
-            None => Requirement::Indeterminate(evaluated.reason.unwrap_or_else(|| "its requirement cannot be evaluated".into())),
+            None => Requirement::Indeterminate(
+                evaluated
+                    .reason
+                    .unwrap_or_else(|| "its requirement cannot be evaluated".into()),
+            ),
         }
     }
 
     fn recorded(&self, interlock: &Name) -> RecordedInterlock {
-        self.cluster.read(|machine| read_recorded(machine, interlock, self.epoch))
+        self.cluster
+            .read(|machine| read_recorded(machine, interlock, self.epoch))
     }
 }
 
@@ -335,15 +456,27 @@ fn to_reported_verdict(verdict: &Verdict) -> Option<ReportedVerdict> {
     match verdict {
         Verdict::Unknown => None,
         Verdict::Healthy => Some(ReportedVerdict::Healthy),
-        Verdict::Tripped(reason) => Some(ReportedVerdict::Tripped { reason: reason.clone() }),
+        Verdict::Tripped(reason) => Some(ReportedVerdict::Tripped {
+            reason: reason.clone(),
+        }),
     }
 }
 
 /// Reads an interlock from the replicated state. A verdict from another epoch is ignored.
 fn read_recorded(machine: &Machine, interlock: &Name, epoch: Epoch) -> RecordedInterlock {
-    let Some(status) = machine.interlock(interlock.as_str()) else { return RecordedInterlock::default() };
+    let Some(status) = machine.interlock(interlock.as_str()) else {
+        return RecordedInterlock::default();
+    };
     let state = &status.state;
     let is_own_epoch = status.is_current && state.epoch == epoch;
-    let tripped = state.verdict.as_ref().filter(|_| is_own_epoch).map(|verdict| matches!(verdict, ReportedVerdict::Tripped { .. }));
-    RecordedInterlock { tripped, is_latched: state.latched, is_defeated: state.defeat.is_some() }
+    let tripped = state
+        .verdict
+        .as_ref()
+        .filter(|_| is_own_epoch)
+        .map(|verdict| matches!(verdict, ReportedVerdict::Tripped { .. }));
+    RecordedInterlock {
+        tripped,
+        is_latched: state.latched,
+        is_defeated: state.defeat.is_some(),
+    }
 }

@@ -1,4 +1,5 @@
-//! The segment manager. It takes over the segments that the replicated state grants to this node's session, and releases the others.
+//! The segment manager. It takes over the segments that the replicated state grants to this node's
+//! session, and releases the others.
 //!
 //! ```text
 //!   session held, granted ----------> take over: start the segment's subtree
@@ -8,9 +9,9 @@
 //!   no session for some seconds ----> poll read-only until there is a session again
 //! ```
 //!
-//! One task owns the set of controlled segments. It wakes when the replicated state or the session changes, and at least once a second, so
-//! a missed notification only adds latency. [`assignment`] decides what to do. Each segment's subtree handles everything within that
-//! segment.
+//! One task owns the set of controlled segments. It wakes when the replicated state or the session
+//! changes, and at least once a second, so a missed notification only adds latency. [`assignment`]
+//! decides what to do. Each segment's subtree handles everything within that segment.
 
 use super::bus_registry::BusKey;
 use super::context::OwnerContext;
@@ -41,8 +42,8 @@ pub const SEGMENTS: &str = "segments";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the manager may take to stop: the time for the devices, and a second for the subtrees.
 pub const SHUTDOWN_TIMEOUT: Duration = STOP_TIME_MAX.saturating_add(Duration::from_secs(1));
-/// The delay before a release is proposed again if the replicated state does not show it. A commit takes milliseconds, and an election a
-/// third of a second.
+/// The delay before a release is proposed again if the replicated state does not show it. A commit
+/// takes milliseconds, and an election a third of a second.
 const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// How long one proposal may take.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,7 +54,10 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Fails if a segment's subtree blocks its thread and cannot be stopped.
 pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> {
     let parent = ctx.path();
-    let segments_path = format!("{}/{SEGMENTS}", parent.rsplit_once('/').map_or("", |(parent, _)| parent));
+    let segments_path = format!(
+        "{}/{SEGMENTS}",
+        parent.rsplit_once('/').map_or("", |(parent, _)| parent)
+    );
     let system = ctx.system().clone();
     let mut manager = SegmentManager {
         read_only_policy: ReadOnlyPolling::new(context.terms, clock::boot()),
@@ -76,7 +80,9 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
     loop {
         ctx.progress();
         let held = *session.borrow_and_update();
-        manager.read_only_policy.handle_session(held.is_some(), clock::boot());
+        manager
+            .read_only_policy
+            .handle_session(held.is_some(), clock::boot());
         // Read-only polling of a device must stop before the device is taken over.
         let wanted = manager.wanted_read_only();
         manager.stop_read_only(&wanted).await?;
@@ -87,7 +93,11 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
             manager.report_quarantines();
             next_bus_check = Instant::now() + CHECK_INTERVAL;
         }
-        let next_check = manager.release_due_at.values().copied().fold(next_bus_check, Instant::min);
+        let next_check = manager
+            .release_due_at
+            .values()
+            .copied()
+            .fold(next_bus_check, Instant::min);
         tokio::select! {
             biased;
             () = ctx.cancelled() => break,
@@ -119,16 +129,22 @@ struct SegmentManager {
     confirmation_started_at: Option<Instant>,
     /// The quarantined buses that are being retried.
     retries: quarantine::Retries,
-    /// Whether the buses must be compared with the supervision tree. That copies the tree, so an ordinary log entry does not cause it.
+    /// Whether the buses must be compared with the supervision tree. That copies the tree, so an
+    /// ordinary log entry does not cause it.
     must_check_buses: bool,
 }
 
 impl SegmentManager {
-    /// Stops the segments that a failed previous incarnation of this task left running. No other task would stop them.
+    /// Stops the segments that a failed previous incarnation of this task left running. No other
+    /// task would stop them.
     async fn stop_orphaned_segments(&self) -> Result<(), CommandError> {
         let prefix = format!("{}/", self.children.path());
-        let orphaned: Vec<String> =
-            self.system.tree().into_iter().filter_map(|child| Some(child.path.strip_prefix(&prefix)?.to_owned())).collect();
+        let orphaned: Vec<String> = self
+            .system
+            .tree()
+            .into_iter()
+            .filter_map(|child| Some(child.path.strip_prefix(&prefix)?.to_owned()))
+            .collect();
         for segment in orphaned.iter().filter(|path| !path.contains('/')) {
             self.stop_subtree(segment).await?;
         }
@@ -140,21 +156,40 @@ impl SegmentManager {
     /// Takes over and releases segments until the controlled set matches the replicated state.
     async fn reconcile(&mut self, session: Option<SessionId>) -> Result<(), CommandError> {
         let me = self.context.me;
-        let (assignments, site, version) = self
-            .context
-            .cluster
-            .read(|machine| (assignment::assignments(machine, me, session), machine.site().clone(), machine.site_version()));
-        // A segment is stopped and taken over again if it belongs to another session, or if it has stopped and its successor is withdrawn.
+        let (assignments, site, version) = self.context.cluster.read(|machine| {
+            (
+                assignment::assignments(machine, me, session),
+                machine.site().clone(),
+                machine.site_version(),
+            )
+        });
+        // A segment is stopped and taken over again if it belongs to another session, or if it has
+        // stopped and its successor is withdrawn.
         let is_current = |name: &String, running: &RunningSegment| {
-            let is_handed_over = assignments.get(name).is_some_and(|assigned| assigned.mode == AssignmentMode::HandOver);
-            Some(running.segment.session) == session && (running.phase() == Phase::Running || is_handed_over)
+            let is_handed_over = assignments
+                .get(name)
+                .is_some_and(|assigned| assigned.mode == AssignmentMode::HandOver);
+            Some(running.segment.session) == session
+                && (running.phase() == Phase::Running || is_handed_over)
         };
         let epochs = self
             .controlled
             .iter()
-            .map(|(name, running)| (name.clone(), if is_current(name, running) { running.segment.epoch } else { Epoch(0) }))
+            .map(|(name, running)| {
+                (
+                    name.clone(),
+                    if is_current(name, running) {
+                        running.segment.epoch
+                    } else {
+                        Epoch(0)
+                    },
+                )
+            })
             .collect();
-        let was_released = |segment: &str, epoch: Epoch| self.release_due_at.contains_key(&(segment.to_owned(), epoch));
+        let was_released = |segment: &str, epoch: Epoch| {
+            self.release_due_at
+                .contains_key(&(segment.to_owned(), epoch))
+        };
         let steps = assignment::steps(&assignments, &epochs, was_released);
         self.must_check_buses |= !steps.is_empty();
         for step in steps {
@@ -162,30 +197,47 @@ impl SegmentManager {
                 Step::Disconnect { segment, .. } => {
                     // While the same session keeps the segment, no other node is waiting for it.
                     let running = self.controlled.get(&segment);
-                    let is_planned = assignments.contains_key(&segment) && running.map(|running| running.segment.session) == session;
+                    let is_planned = assignments.contains_key(&segment)
+                        && running.map(|running| running.segment.session) == session;
                     if !is_planned {
                         self.disconnect(&segment).await?;
                     } else if self.stop(&segment).is_some() {
                         self.disconnect(&segment).await?;
-                        // The next recording starts at once, and would hide the samples of this one that share its first millisecond.
+                        // The next recording starts at once, and would hide the samples of this one
+                        // that share its first millisecond.
                         sleep(Duration::from_millis(1)).await;
                     }
                 }
                 Step::Release { segment, epoch } => self.release(session, segment, epoch).await?,
                 Step::TakeOver { segment, epoch } => {
-                    let Some(session) = session.filter(|_| !self.controlled.contains_key(&segment)) else { continue };
-                    self.take_over(Segment::open(self.context.clone(), segment, session, epoch, site.clone())).await;
+                    let Some(session) = session.filter(|_| !self.controlled.contains_key(&segment))
+                    else {
+                        continue;
+                    };
+                    self.take_over(Segment::open(
+                        self.context.clone(),
+                        segment,
+                        session,
+                        epoch,
+                        site.clone(),
+                    ))
+                    .await;
                 }
             }
         }
-        self.release_due_at.retain(|(segment, epoch), _| assignments.get(segment).is_some_and(|assigned| assigned.epoch == *epoch));
+        self.release_due_at.retain(|(segment, epoch), _| {
+            assignments
+                .get(segment)
+                .is_some_and(|assigned| assigned.epoch == *epoch)
+        });
         if self.update_buses(&site).await {
             self.confirm_site(session, version);
         }
         Ok(())
     }
 
-    /// Applies the configuration to the controlled segments, and starts their buses. Returns whether all outdated buses have ended.
+    /// Applies the configuration to the controlled segments, and starts their buses. Returns
+    /// whether all outdated buses have ended.
     async fn update_buses(&mut self, site: &Arc<SiteSpec>) -> bool {
         for (name, running) in &mut self.controlled {
             if running.apply_config(site) {
@@ -194,9 +246,19 @@ impl SegmentManager {
             }
             setpoint_history::record(&running.segment);
         }
-        let closing: Vec<_> = self.controlled.values().flat_map(RunningSegment::closing_buses).cloned().collect();
+        let closing: Vec<_> = self
+            .controlled
+            .values()
+            .flat_map(RunningSegment::closing_buses)
+            .cloned()
+            .collect();
         if self.must_check_buses {
-            let tree = self.system.tree().into_iter().map(|child| child.path).collect();
+            let tree = self
+                .system
+                .tree()
+                .into_iter()
+                .map(|child| child.path)
+                .collect();
             for running in self.controlled.values_mut() {
                 running.start_buses(&tree, &closing).await;
             }
@@ -210,23 +272,47 @@ impl SegmentManager {
 
     /// Waits until a closing bus or a stopping segment has ended. Cancel safe.
     async fn progress(&mut self) -> Result<(), ChildError> {
-        poll_fn(|cx| self.controlled.values_mut().map(|running| running.poll_progress(cx)).find(Poll::is_ready).unwrap_or(Poll::Pending))
-            .await
+        poll_fn(|cx| {
+            self.controlled
+                .values_mut()
+                .map(|running| running.poll_progress(cx))
+                .find(Poll::is_ready)
+                .unwrap_or(Poll::Pending)
+        })
+        .await
     }
 
-    /// Continues the planned stop of a segment. Once it has stopped, returns whether all of its writes have taken effect.
+    /// Continues the planned stop of a segment. Once it has stopped, returns whether all of its
+    /// writes have taken effect.
     fn stop(&mut self, segment: &str) -> Option<bool> {
-        let Some(running) = self.controlled.get_mut(segment) else { return Some(false) };
+        let Some(running) = self.controlled.get_mut(segment) else {
+            return Some(false);
+        };
         running.stop();
-        if let Phase::Stopped { is_settled } = running.phase() { Some(is_settled) } else { None }
+        if let Phase::Stopped { is_settled } = running.phase() {
+            Some(is_settled)
+        } else {
+            None
+        }
     }
 
     /// Stops all segments in order, for as long as the lease lasts.
     async fn stop_in_order(&mut self) -> Result<(), ChildError> {
         self.controlled.values_mut().for_each(RunningSegment::stop);
         let mut session = self.context.lease_handle.session();
-        while self.controlled.values().any(|running| running.phase() == Phase::Stopping) {
-            let Some(remaining) = self.context.lease_handle.remaining().filter(|remaining| !remaining.is_zero()) else { break };
+        while self
+            .controlled
+            .values()
+            .any(|running| running.phase() == Phase::Stopping)
+        {
+            let Some(remaining) = self
+                .context
+                .lease_handle
+                .remaining()
+                .filter(|remaining| !remaining.is_zero())
+            else {
+                break;
+            };
             tokio::select! {
                 _ = session.changed() => break,
                 ended = self.progress() => ended?,
@@ -238,9 +324,13 @@ impl SegmentManager {
 
     async fn take_over(&mut self, segment: Arc<Segment>) {
         let (name, epoch) = (segment.name.clone(), segment.epoch);
-        // Publish this before the first connection is made, because opening a new session waits until no segment is controlled.
-        self.context.lease_handle.set_controlling(Some(segment.session));
-        // Log before the segment's tasks start, so that this line precedes their first connection and their own log lines.
+        // Publish this before the first connection is made, because opening a new session waits
+        // until no segment is controlled.
+        self.context
+            .lease_handle
+            .set_controlling(Some(segment.session));
+        // Log before the segment's tasks start, so that this line precedes their first connection
+        // and their own log lines.
         tracing::info!(segment = name, epoch = epoch.0, "taking a segment over");
         if let Err(error) = self.children.start_child(subtree(&segment)).await {
             tracing::error!(segment = name, epoch = epoch.0, %error, "failed to start a segment's tasks");
@@ -248,25 +338,43 @@ impl SegmentManager {
             return;
         }
         register_buses(&self.context, &name, segment.factories());
-        let children = self.system.children(&format!("{}/{name}", self.children.path()));
-        self.controlled.insert(name, RunningSegment::new(segment, children));
+        let children = self
+            .system
+            .children(&format!("{}/{name}", self.children.path()));
+        self.controlled
+            .insert(name, RunningSegment::new(segment, children));
     }
 
     /// Returns the segments that should be polled read-only.
     fn wanted_read_only(&self) -> BTreeMap<String, (Epoch, Arc<SiteSpec>)> {
         self.context.cluster.read(|machine| {
-            let segments = self.read_only_policy.segments(machine, self.context.me, clock::boot());
-            segments.into_iter().map(|(segment, epoch)| (segment, (epoch, machine.site().clone()))).collect()
+            let segments = self
+                .read_only_policy
+                .segments(machine, self.context.me, clock::boot());
+            segments
+                .into_iter()
+                .map(|(segment, epoch)| (segment, (epoch, machine.site().clone())))
+                .collect()
         })
     }
 
-    /// Stops read-only polling of the segments that are not in `wanted`, or whose epoch or site configuration differs.
-    async fn stop_read_only(&mut self, wanted: &BTreeMap<String, (Epoch, Arc<SiteSpec>)>) -> Result<(), CommandError> {
+    /// Stops read-only polling of the segments that are not in `wanted`, or whose epoch or site
+    /// configuration differs.
+    async fn stop_read_only(
+        &mut self,
+        wanted: &BTreeMap<String, (Epoch, Arc<SiteSpec>)>,
+    ) -> Result<(), CommandError> {
         let is_current = |name: &str, polled: &ReadOnlySegment| {
-            wanted.get(name).is_some_and(|(epoch, site)| *epoch == polled.epoch && Arc::ptr_eq(site, &polled.site))
+            wanted.get(name).is_some_and(|(epoch, site)| {
+                *epoch == polled.epoch && Arc::ptr_eq(site, &polled.site)
+            })
         };
-        let obsolete: Vec<String> =
-            self.read_only.iter().filter(|(name, polled)| !is_current(name, polled)).map(|(name, _)| name.clone()).collect();
+        let obsolete: Vec<String> = self
+            .read_only
+            .iter()
+            .filter(|(name, polled)| !is_current(name, polled))
+            .map(|(name, _)| name.clone())
+            .collect();
         for name in obsolete {
             self.read_only.remove(&name);
             self.stop_subtree(&name).await?;
@@ -281,11 +389,19 @@ impl SegmentManager {
                 continue;
             }
             let polled = ReadOnlySegment::open(&self.context, &name, epoch, site);
-            if let Err(error) = self.children.start_child(read_only_subtree(&name, &polled)).await {
+            if let Err(error) = self
+                .children
+                .start_child(read_only_subtree(&name, &polled))
+                .await
+            {
                 tracing::error!(segment = name, %error, "failed to start read-only polling of a segment");
                 continue;
             }
-            tracing::warn!(segment = name, epoch = epoch.0, "the site has no quorum: polling a segment read-only");
+            tracing::warn!(
+                segment = name,
+                epoch = epoch.0,
+                "the site has no quorum: polling a segment read-only"
+            );
             register_buses(&self.context, &name, &polled.buses);
             self.read_only.insert(name, polled);
         }
@@ -306,65 +422,120 @@ impl SegmentManager {
 
     /// Stops a segment's subtree.
     ///
-    /// If the subtree blocks its thread, its connections stay open. The segment must then not be released, and no session may be opened.
-    /// The error makes the segment manager fail repeatedly, until the process exits and the thread ends with it.
+    /// If the subtree blocks its thread, its connections stay open. The segment must then not be
+    /// released, and no session may be opened. The error makes the segment manager fail repeatedly,
+    /// until the process exits and the thread ends with it.
     async fn stop_subtree(&self, name: &str) -> Result<(), CommandError> {
         match self.children.stop_child(name).await {
             Err(stuck @ CommandError::Stuck(_)) => return Err(stuck),
-            Err(gone) => tracing::debug!(segment = name, %gone, "a segment's subtree had already stopped"),
+            Err(gone) => {
+                tracing::debug!(segment = name, %gone, "a segment's subtree had already stopped")
+            }
             Ok(()) => {}
         }
-        self.context.bus_registry.lock().retain(|key, _| key.segment != name);
+        self.context
+            .bus_registry
+            .lock()
+            .retain(|key, _| key.segment != name);
         Ok(())
     }
 
     /// Hands a segment over: stops it in order, and then proposes the release.
-    async fn release(&mut self, session: Option<SessionId>, segment: String, epoch: Epoch) -> Result<(), CommandError> {
-        let Some(session) = session else { return Ok(()) };
-        let Some(is_settled) = self.stop(&segment) else { return Ok(()) };
+    async fn release(
+        &mut self,
+        session: Option<SessionId>,
+        segment: String,
+        epoch: Epoch,
+    ) -> Result<(), CommandError> {
+        let Some(session) = session else {
+            return Ok(());
+        };
+        let Some(is_settled) = self.stop(&segment) else {
+            return Ok(());
+        };
         self.disconnect(&segment).await?;
-        // A frame that was sent just before its connection was closed can still take effect. Wait that long, because the successor starts as
-        // soon as the release is committed.
-        let delay = if is_settled { Duration::ZERO } else { self.context.max_write_effect() };
-        let due_at = self.release_due_at.entry((segment.clone(), epoch)).or_insert(Instant::now() + delay);
+        // A frame that was sent just before its connection was closed can still take effect. Wait
+        // that long, because the successor starts as soon as the release is committed.
+        let delay = if is_settled {
+            Duration::ZERO
+        } else {
+            self.context.max_write_effect()
+        };
+        let due_at = self
+            .release_due_at
+            .entry((segment.clone(), epoch))
+            .or_insert(Instant::now() + delay);
         if *due_at <= Instant::now() {
             *due_at = Instant::now() + RELEASE_RETRY_DELAY;
-            self.propose(LogCommand::ReleaseSegment { node: self.context.me, session, segment, epoch });
+            self.propose(LogCommand::ReleaseSegment {
+                node: self.context.me,
+                session,
+                segment,
+                epoch,
+            });
         }
         Ok(())
     }
 
-    /// Confirms that this node has stopped controlling the devices that were moved out of its segments up to configuration `version` (A15).
-    /// Does nothing unless the replicated state is waiting for that confirmation.
+    /// Confirms that this node has stopped controlling the devices that were moved out of its
+    /// segments up to configuration `version` (A15). Does nothing unless the replicated state is
+    /// waiting for that confirmation.
     fn confirm_site(&mut self, session: Option<SessionId>, version: u64) {
         let Some(session) = session else { return };
-        let is_wanted =
-            self.context.cluster.read(|machine| machine.site_version_to_confirm(session)).is_some_and(|wanted| wanted <= version);
-        if !is_wanted || self.confirmation_started_at.is_some_and(|at| at.elapsed() < RELEASE_RETRY_DELAY) {
+        let is_wanted = self
+            .context
+            .cluster
+            .read(|machine| machine.site_version_to_confirm(session))
+            .is_some_and(|wanted| wanted <= version);
+        if !is_wanted
+            || self
+                .confirmation_started_at
+                .is_some_and(|at| at.elapsed() < RELEASE_RETRY_DELAY)
+        {
             return;
         }
         self.confirmation_started_at = Some(Instant::now());
-        let (cluster, me, max_write_effect) = (self.context.cluster.clone(), self.context.me, self.context.max_write_effect());
-        // A connection that stays open for other devices may retransmit a frame for twice the write timeout.
+        let (cluster, me, max_write_effect) = (
+            self.context.cluster.clone(),
+            self.context.me,
+            self.context.max_write_effect(),
+        );
+        // A connection that stays open for other devices may retransmit a frame for twice the write
+        // timeout.
         let max_write_effect = max_write_effect.max(self.context.write_timeout * 2);
         tokio::spawn(async move {
-            // A frame that was sent just before its connection was reset can still take effect. Wait that long, because the next owner
-            // starts as soon as this entry is committed.
+            // A frame that was sent just before its connection was reset can still take effect.
+            // Wait that long, because the next owner starts as soon as this entry is committed.
             sleep(max_write_effect).await;
-            propose(&cluster, LogCommand::ConfirmSite { node: me, session, version }).await;
+            propose(
+                &cluster,
+                LogCommand::ConfirmSite {
+                    node: me,
+                    session,
+                    version,
+                },
+            )
+            .await;
         });
     }
 
     fn publish_controlling_session(&self) {
-        self.context.lease_handle.set_controlling(self.segments().map(|segment| segment.session).max());
+        self.context
+            .lease_handle
+            .set_controlling(self.segments().map(|segment| segment.session).max());
     }
 
-    /// Restarts the buses that have been in quarantine for long enough, because the cause of their failures may be gone.
+    /// Restarts the buses that have been in quarantine for long enough, because the cause of their
+    /// failures may be gone.
     async fn retry_quarantined(&mut self) {
         let due = {
             let (tree, now) = (self.system.tree(), Instant::now().into_std());
-            let buses: Vec<_> =
-                self.segments().flat_map(|segment| quarantine::bus_states(segment, self.children.path(), &tree, now)).collect();
+            let buses: Vec<_> = self
+                .segments()
+                .flat_map(|segment| {
+                    quarantine::bus_states(segment, self.children.path(), &tree, now)
+                })
+                .collect();
             self.retries.update(buses.into_iter())
         };
         for path in due {
@@ -375,29 +546,44 @@ impl SegmentManager {
         }
     }
 
-    /// Reports the devices that entered or left quarantine. A device is quarantined after repeated failures of its bus. Also records in the
-    /// history that quarantined devices are not being read, and passes failed segments to the health check.
+    /// Reports the devices that entered or left quarantine. A device is quarantined after repeated
+    /// failures of its bus. Also records in the history that quarantined devices are not being
+    /// read, and passes failed segments to the health check.
     fn report_quarantines(&self) {
         let tree = self.system.tree();
         let mut states = vec![];
         for segment in self.segments() {
-            let device_states = quarantine::states(segment, self.children.path(), &tree, &self.retries);
+            let device_states =
+                quarantine::states(segment, self.children.path(), &tree, &self.retries);
             device_states
                 .iter()
                 .filter_map(|state| state.quarantined_device())
-                .for_each(|device| segment.recording.mark_not_polled(device, BadReason::Quarantined, clock::boot()));
+                .for_each(|device| {
+                    segment
+                        .recording
+                        .mark_not_polled(device, BadReason::Quarantined, clock::boot())
+                });
             states.extend(device_states);
         }
         let has_failed = |segment: &&String| {
             let path = format!("{}/{segment}", self.children.path());
-            tree.iter().any(|child| child.path == path && matches!(child.state, State::Quarantined { .. }))
+            tree.iter()
+                .any(|child| child.path == path && matches!(child.state, State::Quarantined { .. }))
         };
-        self.context.health.set_failed_segments(self.controlled.keys().filter(has_failed).cloned().collect());
-        let changes = self.context.cluster.read(|machine| quarantine::changes(machine, self.context.me, states.into_iter()));
-        changes.into_iter().for_each(|command| self.propose(command));
+        self.context
+            .health
+            .set_failed_segments(self.controlled.keys().filter(has_failed).cloned().collect());
+        let changes = self
+            .context
+            .cluster
+            .read(|machine| quarantine::changes(machine, self.context.me, states.into_iter()));
+        changes
+            .into_iter()
+            .for_each(|command| self.propose(command));
     }
 
-    /// Proposes in the background. A lost proposal is still due at the next check, and is repeated then.
+    /// Proposes in the background. A lost proposal is still due at the next check, and is repeated
+    /// then.
     fn propose(&self, command: LogCommand) {
         let cluster = self.context.cluster.clone();
         tokio::spawn(async move { propose(&cluster, command).await });
@@ -406,14 +592,24 @@ impl SegmentManager {
 
 /// Sets a segment's entries in the bus registry.
 fn register_buses(context: &OwnerContext, segment: &str, buses: &Buses) {
-    let key = |address: &String| BusKey { segment: segment.to_owned(), address: address.clone() };
+    let key = |address: &String| BusKey {
+        segment: segment.to_owned(),
+        address: address.clone(),
+    };
     let mut registry = context.bus_registry.lock();
     registry.retain(|key, _| key.segment != segment);
-    registry.extend(buses.iter().map(|(address, (handle, _))| (key(address), handle.clone())));
+    registry.extend(
+        buses
+            .iter()
+            .map(|(address, (handle, _))| (key(address), handle.clone())),
+    );
 }
 
 async fn propose(cluster: &Cluster, command: LogCommand) {
-    if let Err(error) = cluster.propose(command, Instant::now() + PROPOSE_TIMEOUT).await {
+    if let Err(error) = cluster
+        .propose(command, Instant::now() + PROPOSE_TIMEOUT)
+        .await
+    {
         tracing::debug!(%error, "a segment manager proposal failed and will be retried");
     }
 }

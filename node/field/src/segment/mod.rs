@@ -1,4 +1,5 @@
-//! One segment that this node controls under one epoch: its buses, and the state that its tasks share.
+//! One segment that this node controls under one epoch: its buses, and the state that its tasks
+//! share.
 //!
 //! Opening a segment starts nothing. Its subtree starts the tasks.
 //!
@@ -37,7 +38,9 @@ use crate::telemetry::alarm_feed::AlarmFeed;
 use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::raw_readings::RawReadings;
 use crate::telemetry::sink::{BusSink, Listeners};
-use labkeeper_drivers::bus::{BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, WriteRules, buses};
+use labkeeper_drivers::bus::{
+    BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, WriteRules, buses,
+};
 use labkeeper_drivers::computed::Calculator;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::state::TakeoverCause;
@@ -54,10 +57,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The timeout of a report. It covers an election and a commit. The report of a takeover is repeated while the session lasts.
+/// The timeout of a report. It covers an election and a commit. The report of a takeover is
+/// repeated while the session lasts.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One segment, owned under one session and epoch. It is a snapshot for one site configuration; see [`Segment::current`].
+/// One segment, owned under one session and epoch. It is a snapshot for one site configuration; see
+/// [`Segment::current`].
 #[derive(Clone)]
 pub struct Segment {
     /// The node's resources.
@@ -96,7 +101,8 @@ pub struct Segment {
 /// Buses by address, each with the factory for its task.
 pub type Buses = BTreeMap<String, (BusHandle, BusFactory)>;
 
-/// Opens the buses to `devices` under an epoch and a session. `lease_check` builds the check that fences all writes on a bus.
+/// Opens the buses to `devices` under an epoch and a session. `lease_check` builds the check that
+/// fences all writes on a bus.
 pub(crate) fn open_buses(
     context: &OwnerContext,
     (epoch, session): (Epoch, SessionId),
@@ -107,15 +113,41 @@ pub(crate) fn open_buses(
 ) -> Buses {
     let calculator: Option<Arc<dyn Calculator>> = Some(calculator);
     let open = |spec: BusSpec| {
-        let OwnerContext { source, write_timeout, .. } = *context;
+        let OwnerContext {
+            source,
+            write_timeout,
+            ..
+        } = *context;
         let (node, mqtt) = (context.name.to_string(), context.mqtt.clone());
         let (mut python, lease_handle) = (context.python.clone(), context.lease_handle.clone());
         python.lease_remaining = Arc::new(move || lease_handle.remaining_of(session));
         let rules = Arc::clone(&rules);
-        let protocols = labkeeper_drivers::ProtocolSettings { mqtt, python, calculator: calculator.clone() };
-        let options = BusOptions { node, protocols, epoch, session, source, write_timeout, rules, lease_check: lease_check(&spec) };
-        let sink = BusSink::new(&spec, context.latest.clone(), listeners, context.me, context.readings_taken.clone());
-        (spec.address.clone(), BusHandle::open(spec, options, Arc::new(sink), Arc::new(NodeClock)))
+        let protocols = labkeeper_drivers::ProtocolSettings {
+            mqtt,
+            python,
+            calculator: calculator.clone(),
+        };
+        let options = BusOptions {
+            node,
+            protocols,
+            epoch,
+            session,
+            source,
+            write_timeout,
+            rules,
+            lease_check: lease_check(&spec),
+        };
+        let sink = BusSink::new(
+            &spec,
+            context.latest.clone(),
+            listeners,
+            context.me,
+            context.readings_taken.clone(),
+        );
+        (
+            spec.address.clone(),
+            BusHandle::open(spec, options, Arc::new(sink), Arc::new(NodeClock)),
+        )
     };
     buses(devices.into_iter()).into_iter().map(open).collect()
 }
@@ -123,13 +155,35 @@ pub(crate) fn open_buses(
 impl Segment {
     /// Opens the segment's buses. They do nothing until the segment's subtree is started.
     #[must_use]
-    pub fn open(context: OwnerContext, name: String, session: SessionId, epoch: Epoch, site: Arc<SiteSpec>) -> Arc<Self> {
-        let recording = Arc::new(context.start_recording(&name, epoch, &describe_grant(&context, &name, epoch), &site));
+    pub fn open(
+        context: OwnerContext,
+        name: String,
+        session: SessionId,
+        epoch: Epoch,
+        site: Arc<SiteSpec>,
+    ) -> Arc<Self> {
+        let recording = Arc::new(context.start_recording(
+            &name,
+            epoch,
+            &describe_grant(&context, &name, epoch),
+            &site,
+        ));
         let raw_readings = Arc::new(RawReadings::new(recording.tags()));
-        let inputs =
-            TagInputs::new(context.me, context.cluster.clone(), context.latest.clone(), context.peers.clone(), raw_readings.clone());
+        let inputs = TagInputs::new(
+            context.me,
+            context.cluster.clone(),
+            context.latest.clone(),
+            context.peers.clone(),
+            raw_readings.clone(),
+        );
         let mut segment = Self {
-            interlocks: Arc::new(InterlockEvaluator::new(context.cluster.clone(), &site, &name, epoch, inputs)),
+            interlocks: Arc::new(InterlockEvaluator::new(
+                context.cluster.clone(),
+                &site,
+                &name,
+                epoch,
+                inputs,
+            )),
             owner_alarms: Arc::default(),
             overrides: Arc::default(),
             policy_doubts: Arc::default(),
@@ -154,12 +208,15 @@ impl Segment {
 
     /// Opens a bus for each address that has none.
     ///
-    /// Each bus gets a lease check that fences its writes. The check fails if the lease does not outlast the write (A12), or if another
-    /// session may still control the bus's address (A15).
+    /// Each bus gets a lease check that fences its writes. The check fails if the lease does not
+    /// outlast the write (A12), or if another session may still control the bus's address (A15).
     fn open_devices(&mut self) {
         let (context, session) = (&self.context, self.session);
-        let devices = reconfigure::devices_of(&self.site, &self.name).filter(|(_, device)| !self.buses.contains_key(&device.address));
-        let devices: Vec<_> = devices.map(|(name, device)| (name.clone(), device.clone())).collect();
+        let devices = reconfigure::devices_of(&self.site, &self.name)
+            .filter(|(_, device)| !self.buses.contains_key(&device.address));
+        let devices: Vec<_> = devices
+            .map(|(name, device)| (name.clone(), device.clone()))
+            .collect();
         for (name, _) in &devices {
             self.runs.entry(name.clone()).or_default();
         }
@@ -170,12 +227,21 @@ impl Segment {
             let bus = bus.address.clone();
             Arc::new(move || {
                 lease_handle.check_write_fence(session, effect, || {
-                    let is_move_pending = cluster.read(|machine| machine.is_move_pending(&bus, session));
-                    if is_move_pending { Err("the device's previous owner has not released it yet".into()) } else { Ok(()) }
+                    let is_move_pending =
+                        cluster.read(|machine| machine.is_move_pending(&bus, session));
+                    if is_move_pending {
+                        Err("the device's previous owner has not released it yet".into())
+                    } else {
+                        Ok(())
+                    }
                 })
             })
         };
-        let listeners = Listeners { raw_readings: &self.raw_readings, alarm_feed: &self.alarm_feed, recording: &self.recording };
+        let listeners = Listeners {
+            raw_readings: &self.raw_readings,
+            alarm_feed: &self.alarm_feed,
+            recording: &self.recording,
+        };
         let rules: Arc<dyn WriteRules> = Arc::new(write_rules::SegmentRules {
             cluster: context.cluster.clone(),
             me: context.me,
@@ -185,13 +251,22 @@ impl Segment {
             interlocks: Arc::clone(&self.interlocks),
             overrides: Arc::clone(&self.overrides),
         });
-        let buses = open_buses(context, (self.epoch, session), devices, listeners, Arc::clone(&self.calculator), (lease_check, rules));
+        let buses = open_buses(
+            context,
+            (self.epoch, session),
+            devices,
+            listeners,
+            Arc::clone(&self.calculator),
+            (lease_check, rules),
+        );
         self.buses.extend(buses);
     }
 
     /// Returns the bus handles by address.
     pub fn buses(&self) -> impl Iterator<Item = (&String, &BusHandle)> {
-        self.buses.iter().map(|(address, (handle, _))| (address, handle))
+        self.buses
+            .iter()
+            .map(|(address, (handle, _))| (address, handle))
     }
 
     /// Returns the buses with their task factories.
@@ -202,22 +277,41 @@ impl Segment {
     /// Returns the bus of a device.
     #[must_use]
     pub fn bus_of(&self, device: &Name) -> Option<&BusHandle> {
-        self.buses.get(&self.site.devices.get(device)?.address).map(|(handle, _)| handle)
+        self.buses
+            .get(&self.site.devices.get(device)?.address)
+            .map(|(handle, _)| handle)
     }
 
     /// Returns the inputs on which this segment's conditions are evaluated.
     #[must_use]
     pub fn inputs(&self) -> TagInputs {
-        let OwnerContext { me, cluster, latest, peers, .. } = &self.context;
-        TagInputs::new(*me, cluster.clone(), latest.clone(), peers.clone(), self.raw_readings.clone())
+        let OwnerContext {
+            me,
+            cluster,
+            latest,
+            peers,
+            ..
+        } = &self.context;
+        TagInputs::new(
+            *me,
+            cluster.clone(),
+            latest.clone(),
+            peers.clone(),
+            self.raw_readings.clone(),
+        )
     }
 
     /// Returns the latest samples of a device's tags, if this node measured them.
     #[must_use]
     pub fn readings(&self, device: &Name) -> BTreeMap<Name, Sample> {
-        let Some(spec) = self.site.devices.get(device) else { return BTreeMap::new() };
+        let Some(spec) = self.site.devices.get(device) else {
+            return BTreeMap::new();
+        };
         let local_sample = |tag: &Name| {
-            let measured = self.context.latest.get(&TagPath::new(&spec.segment, device, tag))?;
+            let measured = self
+                .context
+                .latest
+                .get(&TagPath::new(&spec.segment, device, tag))?;
             (measured.origin == self.context.me).then(|| (tag.clone(), measured.sample))
         };
         spec.tags.keys().filter_map(local_sample).collect()
@@ -225,16 +319,29 @@ impl Segment {
 
     /// Commits a report in the background, so that neither devices nor commands wait for it.
     pub fn report(&self, command: LogCommand) {
-        let (cluster, held, session) = (self.context.cluster.clone(), self.context.lease_handle.session(), self.session);
-        // `not-controlled` and a drain wait for the report of a takeover, and it never becomes outdated.
+        let (cluster, held, session) = (
+            self.context.cluster.clone(),
+            self.context.lease_handle.session(),
+            self.session,
+        );
+        // `not-controlled` and a drain wait for the report of a takeover, and it never becomes
+        // outdated.
         let must_arrive = matches!(command, LogCommand::ReportTakeover { .. });
         tokio::spawn(async move {
             loop {
                 // Retrying is safe, because the state machine applies each report only once.
-                let proposed = cluster.propose_with_retry(command.clone(), Some(Instant::now() + REPORT_TIMEOUT), |_| true).await;
+                let proposed = cluster
+                    .propose_with_retry(
+                        command.clone(),
+                        Some(Instant::now() + REPORT_TIMEOUT),
+                        |_| true,
+                    )
+                    .await;
                 match proposed.as_ref().map(|proposed| &proposed.reply) {
                     Ok(Ok(_)) => {}
-                    Ok(Err(rejection)) => tracing::debug!(%rejection, "a segment report was rejected"),
+                    Ok(Err(rejection)) => {
+                        tracing::debug!(%rejection, "a segment report was rejected")
+                    }
                     Err(error) => tracing::warn!(%error, "a segment report could not be delivered"),
                 }
                 if proposed.is_ok() || !must_arrive || *held.borrow() != Some(session) {
@@ -248,7 +355,12 @@ impl Segment {
 /// Describes why the segment was granted to this node.
 fn describe_grant(context: &OwnerContext, name: &str, epoch: Epoch) -> String {
     context.cluster.read(|machine| {
-        let grant = machine.takeovers().rev().find(|takeover| takeover.segment == name && takeover.epoch == epoch);
-        grant.map_or(TakeoverCause::FirstOwner, |takeover| takeover.cause).to_string()
+        let grant = machine
+            .takeovers()
+            .rev()
+            .find(|takeover| takeover.segment == name && takeover.epoch == epoch);
+        grant
+            .map_or(TakeoverCause::FirstOwner, |takeover| takeover.cause)
+            .to_string()
     })
 }

@@ -1,4 +1,5 @@
-//! Provides the node's clocks to the drivers, so that samples and write traces use the same clocks as the lease.
+//! Provides the node's clocks to the drivers, so that samples and write traces use the same clocks
+//! as the lease.
 
 use labkeeper_drivers::clock::Clock;
 use labkeeper_host::clock;

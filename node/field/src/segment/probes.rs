@@ -1,5 +1,6 @@
-//! Checks this node's paths to the instruments of all segments that it may own, and reports its reach. [`labkeeper_ownership::reach`]
-//! decides when. The state machine decides whether a segment moves.
+//! Checks this node's paths to the instruments of all segments that it may own, and reports its
+//! reach. [`labkeeper_ownership::reach`] decides when. The state machine decides whether a segment
+//! moves.
 
 use super::bus_registry::{self, BusRegistry};
 use crate::lease::handle::LeaseHandle;
@@ -8,7 +9,10 @@ use labkeeper_host::clock;
 use labkeeper_machine::LogCommand;
 use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
 use labkeeper_model::{Epoch, Name, NodeId, SessionId};
-use labkeeper_ownership::reach::{Answer, Answers, CheckId, Contact, Coverage, Instrument, ReachCount, Report, SegmentReach, UPDATE_EVERY};
+use labkeeper_ownership::reach::{
+    Answer, Answers, CheckId, Contact, Coverage, Instrument, ReachCount, Report, SegmentReach,
+    UPDATE_EVERY,
+};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
 use std::collections::BTreeMap;
@@ -44,7 +48,12 @@ pub struct ProbeContext {
 /// # Errors
 /// Never fails. The supervisor handles panics.
 pub async fn run(context: ProbeContext, ctx: Context) -> Result<(), ChildError> {
-    let mut probes = Probes { context, site: Arc::default(), segments: BTreeMap::new(), checks: JoinSet::new() };
+    let mut probes = Probes {
+        context,
+        site: Arc::default(),
+        segments: BTreeMap::new(),
+        checks: JoinSet::new(),
+    };
     ctx.ready();
     loop {
         ctx.progress();
@@ -73,16 +82,31 @@ struct Probes {
 
 impl Probes {
     fn apply_config(&mut self) {
-        let site = self.context.cluster.read(|machine| Arc::clone(machine.site()));
+        let site = self
+            .context
+            .cluster
+            .read(|machine| Arc::clone(machine.site()));
         if Arc::ptr_eq(&site, &self.site) {
             return;
         }
-        self.segments.retain(|segment, _| site.segments.contains_key(segment));
+        self.segments
+            .retain(|segment, _| site.segments.contains_key(segment));
         for segment in site.segments.keys() {
-            let devices = site.devices.iter().filter(|(_, device)| device.segment == *segment && capabilities(device).has_instrument);
+            let devices = site.devices.iter().filter(|(_, device)| {
+                device.segment == *segment && capabilities(device).has_instrument
+            });
             let instruments = devices.map(|(name, device)| {
-                let coverage = if self.context.check_paths { coverage(device) } else { Coverage::Nothing };
-                Instrument { name: name.clone(), coverage, timeout: device.timeout, contact: Contact::Waiting }
+                let coverage = if self.context.check_paths {
+                    coverage(device)
+                } else {
+                    Coverage::Nothing
+                };
+                Instrument {
+                    name: name.clone(),
+                    coverage,
+                    timeout: device.timeout,
+                    contact: Contact::Waiting,
+                }
             });
             self.segments.entry(segment.clone()).or_default().1 = instruments.collect();
         }
@@ -95,21 +119,43 @@ impl Probes {
         let Some(session) = session else { return };
         let mut contacts = None;
         for (segment, (reach, instruments)) in &mut self.segments {
-            let Some(view) = context.cluster.read(|machine| machine.reach_view(context.me, segment.as_str())) else { continue };
+            let Some(view) = context
+                .cluster
+                .read(|machine| machine.reach_view(context.me, segment.as_str()))
+            else {
+                continue;
+            };
             if view.is_owner {
-                let contacts = contacts.get_or_insert_with(|| bus_registry::contacts(&context.buses));
+                let contacts =
+                    contacts.get_or_insert_with(|| bus_registry::contacts(&context.buses));
                 for instrument in instruments.iter_mut() {
-                    instrument.contact = contacts.get(&instrument.name).copied().unwrap_or(Contact::Waiting);
+                    instrument.contact = contacts
+                        .get(&instrument.name)
+                        .copied()
+                        .unwrap_or(Contact::Waiting);
                 }
             }
             let actions = reach.update(&view, instruments, clock::boot());
             if let Some(id) = actions.check {
-                let (segment, site, instruments, source) = (segment.clone(), Arc::clone(&self.site), instruments.clone(), context.source);
+                let (segment, site, instruments, source) = (
+                    segment.clone(),
+                    Arc::clone(&self.site),
+                    instruments.clone(),
+                    context.source,
+                );
                 let is_routine = reach.is_check_routine(&view);
-                self.checks.spawn_blocking(move || (segment, id, check(&site, &instruments, source, is_routine)));
+                self.checks.spawn_blocking(move || {
+                    (segment, id, check(&site, &instruments, source, is_routine))
+                });
             }
             if let Some(Report { count, epoch }) = actions.report {
-                tokio::spawn(report(context.clone(), session, segment.to_string(), epoch, count));
+                tokio::spawn(report(
+                    context.clone(),
+                    session,
+                    segment.to_string(),
+                    epoch,
+                    count,
+                ));
             }
         }
     }
@@ -119,36 +165,87 @@ fn coverage(device: &DeviceSpec) -> Coverage {
     match capabilities(device) {
         capabilities if !capabilities.has_address => Coverage::Nothing,
         // Beyond a gate, all nodes share one path.
-        capabilities if capabilities.has_login && !matches!(device.fencing, Fencing::Gate { .. }) => Coverage::WithoutLogin,
+        capabilities
+            if capabilities.has_login && !matches!(device.fencing, Fencing::Gate { .. }) =>
+        {
+            Coverage::WithoutLogin
+        }
         _ => Coverage::Complete,
     }
 }
 
 /// Checks each address of the instruments once.
-fn check(site: &SiteSpec, instruments: &[Instrument], source: Option<IpAddr>, is_routine: bool) -> Answers {
+fn check(
+    site: &SiteSpec,
+    instruments: &[Instrument],
+    source: Option<IpAddr>,
+    is_routine: bool,
+) -> Answers {
     let mut buses: BTreeMap<&str, (&DeviceSpec, Vec<&Name>)> = BTreeMap::new();
-    let checked = instruments.iter().filter(|instrument| instrument.coverage != Coverage::Nothing);
-    for (name, device) in checked.filter_map(|instrument| site.devices.get_key_value(&instrument.name)) {
-        buses.entry(&device.address).or_insert((device, vec![])).1.push(name);
+    let checked = instruments
+        .iter()
+        .filter(|instrument| instrument.coverage != Coverage::Nothing);
+    for (name, device) in
+        checked.filter_map(|instrument| site.devices.get_key_value(&instrument.name))
+    {
+        buses
+            .entry(&device.address)
+            .or_insert((device, vec![]))
+            .1
+            .push(name);
     }
     let devices: Vec<&DeviceSpec> = buses.values().map(|(device, _)| *device).collect();
-    let answers = path::check(&devices, source, is_routine).into_iter().map(|result| match result {
-        Ok(()) => Answer::Accepted,
-        Err(ErrorKind::ConnectionRefused) => Answer::Refused,
-        Err(_) => Answer::Missing,
-    });
-    buses.into_values().zip(answers).flat_map(|((_, names), answer)| names.into_iter().map(move |name| (name.clone(), answer))).collect()
+    let answers =
+        path::check(&devices, source, is_routine)
+            .into_iter()
+            .map(|result| match result {
+                Ok(()) => Answer::Accepted,
+                Err(ErrorKind::ConnectionRefused) => Answer::Refused,
+                Err(_) => Answer::Missing,
+            });
+    buses
+        .into_values()
+        .zip(answers)
+        .flat_map(|((_, names), answer)| names.into_iter().map(move |name| (name.clone(), answer)))
+        .collect()
 }
 
-async fn report(context: ProbeContext, session: SessionId, segment: String, epoch: Option<Epoch>, count: ReachCount) {
+async fn report(
+    context: ProbeContext,
+    session: SessionId,
+    segment: String,
+    epoch: Option<Epoch>,
+    count: ReachCount,
+) {
     let ReachCount { reached, total } = count;
     if count.is_poor() {
-        tracing::warn!(segment, reached, of = total, "this node reaches too few devices of a segment");
+        tracing::warn!(
+            segment,
+            reached,
+            of = total,
+            "this node reaches too few devices of a segment"
+        );
     } else {
-        tracing::info!(segment, reached, of = total, "this node reaches the devices of a segment");
+        tracing::info!(
+            segment,
+            reached,
+            of = total,
+            "this node reaches the devices of a segment"
+        );
     }
-    let command = LogCommand::ReportReach { node: context.me, session, segment, epoch, reached, total };
-    if let Err(error) = context.cluster.propose(command, Instant::now() + REPORT_TIMEOUT).await {
+    let command = LogCommand::ReportReach {
+        node: context.me,
+        session,
+        segment,
+        epoch,
+        reached,
+        total,
+    };
+    if let Err(error) = context
+        .cluster
+        .propose(command, Instant::now() + REPORT_TIMEOUT)
+        .await
+    {
         tracing::debug!(%error, "a reach report failed and will be repeated");
     }
 }

@@ -1,5 +1,6 @@
-//! Copies the quarantine state of buses from the supervision tree to the devices in the replicated state. A bus is quarantined when it
-//! fails too often. Also decides when such a bus is retried. This module does no I/O.
+//! Copies the quarantine state of buses from the supervision tree to the devices in the replicated
+//! state. A bus is quarantined when it fails too often. Also decides when such a bus is retried.
+//! This module does no I/O.
 
 use super::Segment;
 use labkeeper_machine::{LogCommand, Machine};
@@ -9,11 +10,12 @@ use labkeeper_supervision::{ChildStatus, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// How long a bus stays in quarantine before it is retried. A retry that fails restarts the bus 13 times in about a minute, so a broken
-/// driver runs for at most a quarter of the time.
+/// How long a bus stays in quarantine before it is retried. A retry that fails restarts the bus 13
+/// times in about a minute, so a broken driver runs for at most a quarter of the time.
 const RETRY_AFTER: Duration = Duration::from_secs(180);
-/// How long a retried bus must run without a failure before its quarantine ends. It is longer than the startup of a slow driver. Until then
-/// the alarm stays active, so a retry that fails does not raise it again.
+/// How long a retried bus must run without a failure before its quarantine ends. It is longer than
+/// the startup of a slow driver. Until then the alarm stays active, so a retry that fails does not
+/// raise it again.
 const STABLE_AFTER: Duration = Duration::from_secs(15);
 
 /// The quarantined buses that are being retried, by path, each with the reason of its quarantine.
@@ -21,8 +23,12 @@ const STABLE_AFTER: Duration = Duration::from_secs(15);
 pub struct Retries(BTreeMap<String, String>);
 
 impl Retries {
-    /// Returns the paths of the buses to release now. `buses` yields the path and the state of each bus, and the time in that state.
-    pub fn update<'a>(&mut self, buses: impl Iterator<Item = (&'a str, &'a State, Duration)>) -> Vec<String> {
+    /// Returns the paths of the buses to release now. `buses` yields the path and the state of each
+    /// bus, and the time in that state.
+    pub fn update<'a>(
+        &mut self,
+        buses: impl Iterator<Item = (&'a str, &'a State, Duration)>,
+    ) -> Vec<String> {
         let mut earlier = std::mem::take(&mut self.0);
         let mut due = Vec::new();
         for (path, state, elapsed) in buses {
@@ -35,18 +41,21 @@ impl Retries {
                 State::Running if elapsed >= STABLE_AFTER => None,
                 _ => earlier.remove(path),
             };
-            self.0.extend(reason.map(|reason| (path.to_owned(), reason)));
+            self.0
+                .extend(reason.map(|reason| (path.to_owned(), reason)));
         }
         due
     }
 }
 
-/// Returns whether the supervisor made the quarantine. Its reason starts with the number of failures, and a user's starts with "by".
+/// Returns whether the supervisor made the quarantine. Its reason starts with the number of
+/// failures, and a user's starts with "by".
 fn is_automatic(reason: &str) -> bool {
     reason.starts_with(|first: char| first.is_ascii_digit())
 }
 
-/// The reason appears in an alarm and in table rows, so only its first line is used. A traceback remains in the tree.
+/// The reason appears in an alarm and in table rows, so only its first line is used. A traceback
+/// remains in the tree.
 fn first_line(reason: &str) -> String {
     reason.lines().next().unwrap_or_default().to_owned()
 }
@@ -58,12 +67,31 @@ pub fn bus_states<'a>(
     tree: &'a [ChildStatus],
     now: Instant,
 ) -> Vec<(&'a str, &'a State, Duration)> {
-    let buses = segment.buses().filter_map(|(address, _)| find_bus(segment, address, segments_path, tree));
-    buses.map(|bus| (bus.path.as_str(), &bus.state, now.saturating_duration_since(bus.since))).collect()
+    let buses = segment
+        .buses()
+        .filter_map(|(address, _)| find_bus(segment, address, segments_path, tree));
+    buses
+        .map(|bus| {
+            (
+                bus.path.as_str(),
+                &bus.state,
+                now.saturating_duration_since(bus.since),
+            )
+        })
+        .collect()
 }
 
-fn find_bus<'a>(segment: &Segment, address: &str, segments_path: &str, tree: &'a [ChildStatus]) -> Option<&'a ChildStatus> {
-    let path = format!("{segments_path}/{}/{}", segment.name, DeviceSpec::bus_name(address));
+fn find_bus<'a>(
+    segment: &Segment,
+    address: &str,
+    segments_path: &str,
+    tree: &'a [ChildStatus],
+) -> Option<&'a ChildStatus> {
+    let path = format!(
+        "{segments_path}/{}/{}",
+        segment.name,
+        DeviceSpec::bus_name(address)
+    );
     tree.iter().find(|child| child.path == path)
 }
 
@@ -79,15 +107,25 @@ pub struct DeviceQuarantine {
 impl DeviceQuarantine {
     /// Returns the device if it is quarantined and is not being read.
     pub fn quarantined_device(&self) -> Option<&Name> {
-        self.reason.as_ref().filter(|_| !self.is_retried).map(|_| &self.device)
+        self.reason
+            .as_ref()
+            .filter(|_| !self.is_retried)
+            .map(|_| &self.device)
     }
 }
 
 /// Returns the quarantine state of each device in a segment, taken from its bus.
-pub fn states(segment: &Segment, segments_path: &str, tree: &[ChildStatus], retries: &Retries) -> Vec<DeviceQuarantine> {
+pub fn states(
+    segment: &Segment,
+    segments_path: &str,
+    tree: &[ChildStatus],
+    retries: &Retries,
+) -> Vec<DeviceQuarantine> {
     let mut devices = Vec::new();
     for (address, handle) in segment.buses() {
-        let Some(bus) = find_bus(segment, address, segments_path, tree) else { continue };
+        let Some(bus) = find_bus(segment, address, segments_path, tree) else {
+            continue;
+        };
         let (reason, is_retried) = match &bus.state {
             State::Quarantined { reason } => (Some(first_line(reason)), false),
             _ => (retries.0.get(&bus.path).cloned(), true),
@@ -104,11 +142,20 @@ pub fn states(segment: &Segment, segments_path: &str, tree: &[ChildStatus], retr
 }
 
 /// Returns the log commands that bring the replicated state up to date with `states`.
-pub fn changes(machine: &Machine, node: NodeId, states: impl Iterator<Item = DeviceQuarantine>) -> Vec<LogCommand> {
+pub fn changes(
+    machine: &Machine,
+    node: NodeId,
+    states: impl Iterator<Item = DeviceQuarantine>,
+) -> Vec<LogCommand> {
     let quarantined: BTreeSet<&Name> = machine.quarantined().map(|(device, _)| device).collect();
-    let is_outdated = |state: &DeviceQuarantine| quarantined.contains(&state.device) != state.reason.is_some();
-    let to_command =
-        |state: DeviceQuarantine| LogCommand::SetQuarantine { node, device: state.device, epoch: state.epoch, reason: state.reason };
+    let is_outdated =
+        |state: &DeviceQuarantine| quarantined.contains(&state.device) != state.reason.is_some();
+    let to_command = |state: DeviceQuarantine| LogCommand::SetQuarantine {
+        node,
+        device: state.device,
+        epoch: state.epoch,
+        reason: state.reason,
+    };
     states.filter(is_outdated).map(to_command).collect()
 }
 
@@ -125,17 +172,42 @@ mod tests {
     #[test]
     fn failed_bus_is_retried_and_stays_quarantined_until_it_is_stable() {
         let mut retries = Retries::default();
-        let failed = State::Quarantined { reason: "13 failures within 120s; the last: a bug".into() };
-        assert_eq!(update(&mut retries, &failed, RETRY_AFTER / 2), (false, false));
+        let failed = State::Quarantined {
+            reason: "13 failures within 120s; the last: a bug".into(),
+        };
+        assert_eq!(
+            update(&mut retries, &failed, RETRY_AFTER / 2),
+            (false, false)
+        );
         assert_eq!(update(&mut retries, &failed, RETRY_AFTER), (true, true));
-        assert_eq!(update(&mut retries, &State::Running, STABLE_AFTER / 2), (false, true));
-        assert_eq!(update(&mut retries, &State::BackingOff { until: Instant::now() }, STABLE_AFTER), (false, true));
-        assert_eq!(update(&mut retries, &State::Running, STABLE_AFTER), (false, false));
+        assert_eq!(
+            update(&mut retries, &State::Running, STABLE_AFTER / 2),
+            (false, true)
+        );
+        assert_eq!(
+            update(
+                &mut retries,
+                &State::BackingOff {
+                    until: Instant::now()
+                },
+                STABLE_AFTER
+            ),
+            (false, true)
+        );
+        assert_eq!(
+            update(&mut retries, &State::Running, STABLE_AFTER),
+            (false, false)
+        );
     }
 
     #[test]
     fn bus_that_a_user_quarantined_is_never_retried() {
-        let by_user = State::Quarantined { reason: "by ann: 13 failures within 120s".into() };
-        assert_eq!(update(&mut Retries::default(), &by_user, RETRY_AFTER * 100), (false, false));
+        let by_user = State::Quarantined {
+            reason: "by ann: 13 failures within 120s".into(),
+        };
+        assert_eq!(
+            update(&mut Retries::default(), &by_user, RETRY_AFTER * 100),
+            (false, false)
+        );
     }
 }

@@ -6,8 +6,8 @@
 //!   planned stop:     all jobs end ─► the segment's tasks end ─► all buses shut down
 //! ```
 //!
-//! The waits run in the background, so one slow device delays no other, and a lost lease still resets all connections at once. The lease
-//! check fences every write meanwhile (A12).
+//! The waits run in the background, so one slow device delays no other, and a lost lease still
+//! resets all connections at once. The lease check fences every write meanwhile (A12).
 
 use super::Segment;
 use super::reconfigure::SegmentEdit;
@@ -28,17 +28,20 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// How long a device may take to finish its commands in flight. It is the usual device timeout of 1 s, plus 50 %. A slower command is
-/// aborted. The next job determines that command's outcome, because it reads before it writes.
+/// How long a device may take to finish its commands in flight. It is the usual device timeout of
+/// 1 s, plus 50 %. A slower command is aborted. The next job determines that command's outcome,
+/// because it reads before it writes.
 const FINISH_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The same for a device whose actions run in steps. It covers the current step and the cleanup.
 const FINISH_STEPS_TIMEOUT: Duration = FINISH_TIMEOUT.saturating_mul(2);
-/// How long a bus may take to shut down if its devices do not respond, or this node has lost its path to the segment. It allows a
-/// round trip, and hardly delays a failover.
+/// How long a bus may take to shut down if its devices do not respond, or this node has lost its
+/// path to the segment. It allows a round trip, and hardly delays a failover.
 const FAILING_SHUT_DOWN_TIMEOUT: Duration = Duration::from_millis(100);
-/// How long a device may go unread during a planned stop before its history shows that. An ordinary handover is quicker.
+/// How long a device may go unread during a planned stop before its history shows that. An ordinary
+/// handover is quicker.
 const UNMARKED_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The longest time that a planned stop waits for devices. A shared connection is also reset if its request takes longer than this.
+/// The longest time that a planned stop waits for devices. A shared connection is also reset if its
+/// request takes longer than this.
 pub(super) const STOP_TIME_MAX: Duration = FINISH_STEPS_TIMEOUT.saturating_add(SHUT_DOWN_TIMEOUT);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,8 +55,13 @@ pub(super) enum Phase {
 }
 
 enum Ended {
-    Bus { address: String, kept: Option<KeptBus> },
-    Segment { is_settled: bool },
+    Bus {
+        address: String,
+        kept: Option<KeptBus>,
+    },
+    Segment {
+        is_settled: bool,
+    },
 }
 
 /// A controlled segment with its supervisor.
@@ -71,16 +79,28 @@ pub(super) struct RunningSegment {
 
 impl RunningSegment {
     pub(super) fn new(segment: Arc<Segment>, children: Children) -> Self {
-        Self { segment, children, phase: Phase::Running, closing: BTreeMap::new(), kept: BTreeMap::new(), waits: JoinSet::new() }
+        Self {
+            segment,
+            children,
+            phase: Phase::Running,
+            closing: BTreeMap::new(),
+            kept: BTreeMap::new(),
+            waits: JoinSet::new(),
+        }
     }
 
     pub(super) fn phase(&self) -> Phase {
-        if self.phase == Phase::Running || self.closing.is_empty() { self.phase } else { Phase::Stopping }
+        if self.phase == Phase::Running || self.closing.is_empty() {
+            self.phase
+        } else {
+            Phase::Stopping
+        }
     }
 
     /// Iterates over the buses that still run, and are about to end.
     pub(super) fn closing_buses(&self) -> impl Iterator<Item = &BusHandle> {
-        let stopping = (self.phase != Phase::Running).then(|| self.segment.buses().map(|(_, bus)| bus));
+        let stopping =
+            (self.phase != Phase::Running).then(|| self.segment.buses().map(|(_, bus)| bus));
         self.closing.values().chain(stopping.into_iter().flatten())
     }
 
@@ -92,13 +112,28 @@ impl RunningSegment {
         let old = Arc::clone(&self.segment);
         let edit = SegmentEdit::new(&old.site, site, &old.name);
         if !edit.changed.is_empty() {
-            tracing::info!(segment = old.name, devices = edit.changed.len(), "applying a new configuration to the changed devices");
+            tracing::info!(
+                segment = old.name,
+                devices = edit.changed.len(),
+                "applying a new configuration to the changed devices"
+            );
         }
         let next = old.edited(site, &edit);
-        for (address, bus) in old.buses().filter(|(address, _)| edit.addresses.contains_key(*address)) {
-            let end = match next.buses.get(address).filter(|_| edit.keeps_connection(address)) {
-                Some((replacement, _)) => timeout(STOP_TIME_MAX, bus.replace_with(replacement)).map(|kept| kept.ok().flatten()).boxed(),
-                None if self.closing.contains_key(address) => shut_down(&old, bus).map(|_| None).boxed(),
+        for (address, bus) in old
+            .buses()
+            .filter(|(address, _)| edit.addresses.contains_key(*address))
+        {
+            let end = match next
+                .buses
+                .get(address)
+                .filter(|_| edit.keeps_connection(address))
+            {
+                Some((replacement, _)) => timeout(STOP_TIME_MAX, bus.replace_with(replacement))
+                    .map(|kept| kept.ok().flatten())
+                    .boxed(),
+                None if self.closing.contains_key(address) => {
+                    shut_down(&old, bus).map(|_| None).boxed()
+                }
                 None => close(Arc::clone(&old), bus.clone()).map(|()| None).boxed(),
             };
             self.stop_child_after(bus, end);
@@ -123,28 +158,46 @@ impl RunningSegment {
         });
     }
 
-    /// Starts the buses whose paths are not in `tree`, which is also necessary after a restart of the supervisor. A bus waits for each of
-    /// the node's `closing` buses that may control the same equipment (A15).
+    /// Starts the buses whose paths are not in `tree`, which is also necessary after a restart of
+    /// the supervisor. A bus waits for each of the node's `closing` buses that may control the same
+    /// equipment (A15).
     pub(super) async fn start_buses(&mut self, tree: &BTreeSet<String>, closing: &[BusHandle]) {
-        self.kept.retain(|address, _| self.segment.buses.contains_key(address));
+        self.kept
+            .retain(|address, _| self.segment.buses.contains_key(address));
         if self.phase != Phase::Running {
             return;
         }
         for (address, bus) in self.segment.factories() {
-            // A kept connection has unchanged devices, which must not wait for another segment at the same gateway or broker.
+            // A kept connection has unchanged devices, which must not wait for another segment at
+            // the same gateway or broker.
             let is_kept = self.kept.contains_key(address) && !self.closing.contains_key(address);
             let overlaps = |old: &BusHandle| {
                 (old.spec().address == *address && !is_kept)
-                    || old.spec().devices.keys().any(|name| bus.0.spec().devices.contains_key(name))
+                    || old
+                        .spec()
+                        .devices
+                        .keys()
+                        .any(|name| bus.0.spec().devices.contains_key(name))
             };
-            if tree.contains(&format!("{}/{}", self.children.path(), DeviceSpec::bus_name(address))) || closing.iter().any(overlaps) {
+            if tree.contains(&format!(
+                "{}/{}",
+                self.children.path(),
+                DeviceSpec::bus_name(address)
+            )) || closing.iter().any(overlaps)
+            {
                 continue;
             }
-            match self.children.start_child(bus_child(address, bus.clone(), self.kept.remove(address))).await {
+            match self
+                .children
+                .start_child(bus_child(address, bus.clone(), self.kept.remove(address)))
+                .await
+            {
                 Ok(()) => {}
                 // The supervisor is starting or quarantined.
                 Err(CommandError::NoSuchSupervisor(_)) => return,
-                Err(error) => tracing::error!(segment = self.segment.name, address, %error, "failed to start a bus"),
+                Err(error) => {
+                    tracing::error!(segment = self.segment.name, address, %error, "failed to start a bus")
+                }
             }
         }
     }
@@ -156,13 +209,18 @@ impl RunningSegment {
         }
         self.phase = Phase::Stopping;
         let (segment, was_edited) = (Arc::clone(&self.segment), !self.closing.is_empty());
-        segment.runs.keys().for_each(|device| segment.stop_jobs(device));
+        segment
+            .runs
+            .keys()
+            .for_each(|device| segment.stop_jobs(device));
         self.waits.spawn(async move {
             let buses: Vec<&BusHandle> = segment.factories().values().map(|bus| &bus.0).collect();
             let finished = join_all(buses.iter().map(|bus| wait_for_jobs(&segment, bus))).await;
             segment.handover.cancel();
             let written = shut_down_all(&segment, &buses).await;
-            Ok(Ended::Segment { is_settled: !(was_edited || finished.contains(&false) || written.contains(&true)) })
+            Ok(Ended::Segment {
+                is_settled: !(was_edited || finished.contains(&false) || written.contains(&true)),
+            })
         });
     }
 
@@ -185,9 +243,12 @@ impl RunningSegment {
         progress
     }
 
-    /// Resets the connections that no bus has, and fails the commands of the buses that never started. Stop the subtree first.
+    /// Resets the connections that no bus has, and fails the commands of the buses that never
+    /// started. Stop the subtree first.
     pub(super) async fn abort(mut self) {
-        self.segment.buses().for_each(|(_, bus)| drop(bus.shut_down(Duration::ZERO)));
+        self.segment
+            .buses()
+            .for_each(|(_, bus)| drop(bus.shut_down(Duration::ZERO)));
         self.waits.shutdown().await;
     }
 }
@@ -200,20 +261,39 @@ async fn close(segment: Arc<Segment>, bus: BusHandle) {
 /// Returns whether the jobs of a bus's devices have ended in time.
 async fn wait_for_jobs(segment: &Segment, bus: &BusHandle) -> bool {
     let devices = &bus.spec().devices;
-    let within = if devices.values().any(|device| capabilities(device).has_action_steps) { FINISH_STEPS_TIMEOUT } else { FINISH_TIMEOUT };
-    let ends: Vec<_> = devices.keys().filter_map(|device| segment.runs.get(device)).map(|run| run.closed()).collect();
+    let within = if devices
+        .values()
+        .any(|device| capabilities(device).has_action_steps)
+    {
+        FINISH_STEPS_TIMEOUT
+    } else {
+        FINISH_TIMEOUT
+    };
+    let ends: Vec<_> = devices
+        .keys()
+        .filter_map(|device| segment.runs.get(device))
+        .map(|run| run.closed())
+        .collect();
     timeout(within, join_all(ends)).await.is_ok()
 }
 
-/// Shuts the buses down together. The recording lasts until the slowest has ended, so it must show that the others have stopped polling.
+/// Shuts the buses down together. The recording lasts until the slowest has ended, so it must show
+/// that the others have stopped polling.
 async fn shut_down_all(segment: &Segment, buses: &[&BusHandle]) -> Vec<bool> {
-    let ends: Vec<_> = buses.iter().map(|bus| shut_down(segment, bus).shared()).collect();
+    let ends: Vec<_> = buses
+        .iter()
+        .map(|bus| shut_down(segment, bus).shared())
+        .collect();
     let mut marks = vec![];
     for (bus, end) in buses.iter().zip(ends.clone()) {
         marks.push(async move {
             end.await;
             sleep(UNMARKED_PAUSE_MAX).await;
-            bus.spec().devices.keys().for_each(|device| segment.recording.mark_not_polled(device, BadReason::NotOwned, clock::boot()));
+            bus.spec().devices.keys().for_each(|device| {
+                segment
+                    .recording
+                    .mark_not_polled(device, BadReason::NotOwned, clock::boot())
+            });
         });
     }
     tokio::select! {
@@ -224,7 +304,15 @@ async fn shut_down_all(segment: &Segment, buses: &[&BusHandle]) -> Vec<bool> {
 
 fn shut_down(segment: &Segment, bus: &BusHandle) -> impl Future<Output = bool> + use<> {
     let is_failing = bus.stats().devices.values().all(|device| device.is_failing);
-    let reach = segment.context.cluster.read(|machine| machine.reach_view(segment.context.me, &segment.name));
-    let is_failing_over = segment.handover.is_cancelled() && reach.is_some_and(|reach| reach.is_owner_poor());
-    bus.shut_down(if is_failing || is_failing_over { FAILING_SHUT_DOWN_TIMEOUT } else { SHUT_DOWN_TIMEOUT })
+    let reach = segment
+        .context
+        .cluster
+        .read(|machine| machine.reach_view(segment.context.me, &segment.name));
+    let is_failing_over =
+        segment.handover.is_cancelled() && reach.is_some_and(|reach| reach.is_owner_poor());
+    bus.shut_down(if is_failing || is_failing_over {
+        FAILING_SHUT_DOWN_TIMEOUT
+    } else {
+        SHUT_DOWN_TIMEOUT
+    })
 }

@@ -9,8 +9,9 @@
 //!   └── 10.1.0.41:502
 //! ```
 //!
-//! The buses change with the configuration, so `running.rs` adds and removes them. A child is stopped without a grace period, and a dropped
-//! bus resets its connection. At a planned stop, the bus has shut down before that.
+//! The buses change with the configuration, so `running.rs` adds and removes them. A child is
+//! stopped without a grace period, and a dropped bus resets its connection. At a planned stop, the
+//! bus has shut down before that.
 
 use super::alarms;
 use super::control;
@@ -19,13 +20,17 @@ use super::read_only::ReadOnlySegment;
 use super::{Buses, Segment};
 use labkeeper_drivers::bus::{BusFactory, BusHandle, KeptBus};
 use labkeeper_model::site::DeviceSpec;
-use labkeeper_supervision::{Backoff, ChildError, ChildSpec, Context, MailboxStats, OnGiveUp, Restart, Strategy, SupervisorSpec};
+use labkeeper_supervision::{
+    Backoff, ChildError, ChildSpec, Context, MailboxStats, OnGiveUp, Restart, Strategy,
+    SupervisorSpec,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of restarts of one bus within [`PERIOD`] before it is quarantined. The backoff doubles from [`BACKOFF_MIN`] to
-/// [`BACKOFF_MAX`]. A bus that always fails immediately therefore has its 13th failure after 31 to 63 s, well within the period. A bus that
-/// fails only occasionally is never quarantined.
+/// The maximum number of restarts of one bus within [`PERIOD`] before it is quarantined. The
+/// backoff doubles from [`BACKOFF_MIN`] to [`BACKOFF_MAX`]. A bus that always fails immediately
+/// therefore has its 13th failure after 31 to 63 s, well within the period. A bus that fails only
+/// occasionally is never quarantined.
 const INTENSITY: u32 = 12;
 /// The period over which restarts are counted.
 const PERIOD: Duration = Duration::from_secs(120);
@@ -33,7 +38,8 @@ const PERIOD: Duration = Duration::from_secs(120);
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// The maximum restart delay.
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
-/// The backoff is reset after a bus has run this long. It equals the period over which restarts are counted.
+/// The backoff is reset after a bus has run this long. It equals the period over which restarts are
+/// counted.
 const BACKOFF_RESET_AFTER: Duration = PERIOD;
 
 /// Returns the subtree of a controlled segment.
@@ -46,18 +52,39 @@ pub fn subtree(segment: &Arc<Segment>) -> ChildSpec {
     let restart = Restart::Transient;
     let shutdown = Duration::ZERO;
     let hang_after = Some(control::HANG_AFTER);
-    children.push(ChildSpec { restart, shutdown, hang_after, ..control });
+    children.push(ChildSpec {
+        restart,
+        shutdown,
+        hang_after,
+        ..control
+    });
     let interlock_task = task("interlocks", segment, interlocks::run);
-    // If this task exceeds the restart limit, the whole segment fails, because safe values would not be enforced.
-    let backoff = Some(Backoff { min: BACKOFF_MIN, max: BACKOFF_MAX, stable: BACKOFF_RESET_AFTER });
+    // If this task exceeds the restart limit, the whole segment fails, because safe values would
+    // not be enforced.
+    let backoff = Some(Backoff {
+        min: BACKOFF_MIN,
+        max: BACKOFF_MAX,
+        stable: BACKOFF_RESET_AFTER,
+    });
     let hang_after = Some(interlocks::HANG_AFTER);
-    children.push(ChildSpec { restart: Restart::Transient, shutdown: Duration::ZERO, backoff, hang_after, ..interlock_task });
-    let detectors = task("alarms", segment, alarms::run);
-    // If the alarm task exceeds the restart limit, only that task is quarantined, so that control continues without alarms.
     children.push(ChildSpec {
         restart: Restart::Transient,
         shutdown: Duration::ZERO,
-        backoff: Some(Backoff { min: BACKOFF_MIN, max: BACKOFF_MAX, stable: BACKOFF_RESET_AFTER }),
+        backoff,
+        hang_after,
+        ..interlock_task
+    });
+    let detectors = task("alarms", segment, alarms::run);
+    // If the alarm task exceeds the restart limit, only that task is quarantined, so that control
+    // continues without alarms.
+    children.push(ChildSpec {
+        restart: Restart::Transient,
+        shutdown: Duration::ZERO,
+        backoff: Some(Backoff {
+            min: BACKOFF_MIN,
+            max: BACKOFF_MAX,
+            stable: BACKOFF_RESET_AFTER,
+        }),
         hang_after: Some(alarms::HANG_AFTER),
         on_give_up: OnGiveUp::Quarantine,
         ..detectors
@@ -84,17 +111,32 @@ pub fn read_only_subtree(name: &str, segment: &ReadOnlySegment) -> ChildSpec {
 }
 
 fn segment_supervisor(name: &str, children: Vec<ChildSpec>) -> ChildSpec {
-    let spec = SupervisorSpec { strategy: Strategy::OneForOne, intensity: INTENSITY, period: PERIOD, children };
+    let spec = SupervisorSpec {
+        strategy: Strategy::OneForOne,
+        intensity: INTENSITY,
+        period: PERIOD,
+        children,
+    };
     // A segment that keeps failing is quarantined, so that it does not affect the other segments.
-    ChildSpec { on_give_up: OnGiveUp::Quarantine, ..ChildSpec::supervisor(name, spec) }
+    ChildSpec {
+        on_give_up: OnGiveUp::Quarantine,
+        ..ChildSpec::supervisor(name, spec)
+    }
 }
 
 fn bus_children(buses: &Buses) -> Vec<ChildSpec> {
-    buses.iter().map(|(address, bus)| bus_child(address, bus.clone(), None)).collect()
+    buses
+        .iter()
+        .map(|(address, bus)| bus_child(address, bus.clone(), None))
+        .collect()
 }
 
 /// Returns the supervised child for a bus. A panic or hang restarts only this bus.
-pub(super) fn bus_child(address: &str, (handle, factory): (BusHandle, BusFactory), kept: Option<KeptBus>) -> ChildSpec {
+pub(super) fn bus_child(
+    address: &str,
+    (handle, factory): (BusHandle, BusFactory),
+    kept: Option<KeptBus>,
+) -> ChildSpec {
     let kept = parking_lot::Mutex::new(kept);
     let hang_after = factory.longest_step() * 2;
     let run = move |ctx: Context| {
@@ -102,11 +144,18 @@ pub(super) fn bus_child(address: &str, (handle, factory): (BusHandle, BusFactory
         async move {
             ctx.mailbox(move || {
                 let (depth, capacity, dropped) = handle.mailbox();
-                MailboxStats { depth, capacity, dropped }
+                MailboxStats {
+                    depth,
+                    capacity,
+                    dropped,
+                }
             });
             ctx.ready();
             let (progress, token) = (ctx.clone(), ctx.token().clone());
-            let fault = factory.task_after(kept, Arc::new(move || progress.progress())).run(token).await;
+            let fault = factory
+                .task_after(kept, Arc::new(move || progress.progress()))
+                .run(token)
+                .await;
             fault.map_or(Ok(()), |fault| Err(ChildError::from(fault)))
         }
     };
@@ -114,7 +163,11 @@ pub(super) fn bus_child(address: &str, (handle, factory): (BusHandle, BusFactory
         // A bus finishes normally when it is shut down or replaced.
         restart: Restart::Transient,
         shutdown: Duration::ZERO,
-        backoff: Some(Backoff { min: BACKOFF_MIN, max: BACKOFF_MAX, stable: BACKOFF_RESET_AFTER }),
+        backoff: Some(Backoff {
+            min: BACKOFF_MIN,
+            max: BACKOFF_MAX,
+            stable: BACKOFF_RESET_AFTER,
+        }),
         hang_after: Some(hang_after),
         on_give_up: OnGiveUp::Quarantine,
         ..ChildSpec::worker(DeviceSpec::bus_name(address), run)

@@ -1,4 +1,5 @@
-//! The conditions that a segment's buses apply to every write, in addition to the lease and the deadline.
+//! The conditions that a segment's buses apply to every write, in addition to the lease and the
+//! deadline.
 //!
 //! | condition | exceptions |
 //! |---|---|
@@ -29,38 +30,81 @@ pub(super) struct SegmentRules {
 
 impl WriteRules for SegmentRules {
     fn check_owner(&self) -> Result<(), String> {
-        let is_owner = self.cluster.read(|machine| machine.owns_segment(self.me, self.session, &self.segment, self.epoch));
-        if is_owner { Ok(()) } else { Err("this node does not own the segment any more".into()) }
+        let is_owner = self
+            .cluster
+            .read(|machine| machine.owns_segment(self.me, self.session, &self.segment, self.epoch));
+        if is_owner {
+            Ok(())
+        } else {
+            Err("this node does not own the segment any more".into())
+        }
     }
 
     fn check_tag(&self, device: &Name, tag: &Name, value: &Value) -> Result<(), String> {
-        let path = TagPath::new(&Name::new(&self.segment).map_err(|error| error.to_string())?, device, tag);
-        if self.cluster.read(|machine| machine.accept_as_stop(&path, Some(value), "").is_some()) {
+        let path = TagPath::new(
+            &Name::new(&self.segment).map_err(|error| error.to_string())?,
+            device,
+            tag,
+        );
+        if self
+            .cluster
+            .read(|machine| machine.accept_as_stop(&path, Some(value), "").is_some())
+        {
             return Ok(());
         }
         self.cluster.read(|machine| {
             if machine.has_restore_hold(&path) {
                 return Err("the tag has been under a write hold since the site was restored");
             }
-            let is_exempt = || machine.site().tag(&path).is_some_and(|(_, spec)| spec.is_safe(value));
-            if machine.hold(&path).is_some() && !is_exempt() { Err("the tag is held until an operator confirms it") } else { Ok(()) }
+            let is_exempt = || {
+                machine
+                    .site()
+                    .tag(&path)
+                    .is_some_and(|(_, spec)| spec.is_safe(value))
+            };
+            if machine.hold(&path).is_some() && !is_exempt() {
+                Err("the tag is held until an operator confirms it")
+            } else {
+                Ok(())
+            }
         })?;
         self.overrides.check_write(&path, value, clock::boot())?;
-        self.interlocks.check_write(&path, value).map_or(Ok(()), |blocked| Err(blocked.reason))
+        self.interlocks
+            .check_write(&path, value)
+            .map_or(Ok(()), |blocked| Err(blocked.reason))
     }
 
     fn applied(&self) -> LogIndex {
         self.cluster.read(labkeeper_machine::Machine::applied)
     }
 
-    fn check_not_overtaken(&self, device: &Name, tag: &Name, value: &Value, began: LogIndex) -> Result<(), String> {
-        let path = TagPath::new(&Name::new(&self.segment).map_err(|error| error.to_string())?, device, tag);
-        self.overrides.refusal(&path, value, began).map_or(Ok(()), |(_, reason)| Err(reason))
+    fn check_not_overtaken(
+        &self,
+        device: &Name,
+        tag: &Name,
+        value: &Value,
+        began: LogIndex,
+    ) -> Result<(), String> {
+        let path = TagPath::new(
+            &Name::new(&self.segment).map_err(|error| error.to_string())?,
+            device,
+            tag,
+        );
+        self.overrides
+            .refusal(&path, value, began)
+            .map_or(Ok(()), |(_, reason)| Err(reason))
     }
 
     fn restriction(&self, device: &Name) -> Option<Restriction> {
-        let held =
-            self.cluster.read(|machine| machine.held_tags().map(|(tag, _)| tag).find(|tag| tag.device() == device.as_str()).cloned());
-        self.interlocks.restriction(device).or_else(|| held.map(|tag| Restriction::Protected(format!("{tag} is held"))))
+        let held = self.cluster.read(|machine| {
+            machine
+                .held_tags()
+                .map(|(tag, _)| tag)
+                .find(|tag| tag.device() == device.as_str())
+                .cloned()
+        });
+        self.interlocks
+            .restriction(device)
+            .or_else(|| held.map(|tag| Restriction::Protected(format!("{tag} is held"))))
     }
 }

@@ -1,6 +1,8 @@
-//! The queue from a segment's buses to its alarm detectors. It carries every reading of the tags that alarms use, before any deadband.
+//! The queue from a segment's buses to its alarm detectors. It carries every reading of the tags
+//! that alarms use, before any deadband.
 //!
-//! A bus never waits. If the queue is full, the reading is dropped and counted, and the condition is evaluated on the next reading.
+//! A bus never waits. If the queue is full, the reading is dropped and counted, and the condition
+//! is evaluated on the next reading.
 
 use labkeeper_model::{Sample, TagPath};
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,8 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc};
 
-/// The capacity of the queue. It holds a third of a second of readings at the whole site's rate of 100,000 per second. That is longer than
-/// one check of all alarms takes. At 100 bytes per reading, the queue takes about 3 MB.
+/// The capacity of the queue. It holds a third of a second of readings at the whole site's rate of
+/// 100,000 per second. That is longer than one check of all alarms takes. At 100 bytes per reading,
+/// the queue takes about 3 MB.
 const QUEUE_MAX: usize = 32_768;
 
 /// A queued reading.
@@ -39,10 +42,16 @@ impl AlarmFeed {
     pub fn new(tags: impl Iterator<Item = TagPath>) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
         let wanted = parking_lot::Mutex::new(tags.map(|tag| (tag, Arc::default())).collect());
-        Self { wanted, sender, queue: Arc::new(Mutex::new(queue)), dropped: Arc::default() }
+        Self {
+            wanted,
+            sender,
+            queue: Arc::new(Mutex::new(queue)),
+            dropped: Arc::default(),
+        }
     }
 
-    /// Changes to the tags of a new configuration. All are enabled until the new detectors have chosen theirs, so that none misses a reading.
+    /// Changes to the tags of a new configuration. All are enabled until the new detectors have
+    /// chosen theirs, so that none misses a reading.
     pub fn set_tags(&self, tags: Vec<TagPath>) {
         let mut wanted = self.wanted.lock();
         let mut old = std::mem::take(&mut *wanted);
@@ -58,14 +67,24 @@ impl AlarmFeed {
     pub fn input(&self, tag: &TagPath) -> Option<TagInput> {
         let wanted = self.wanted.lock();
         let (tag, is_wanted) = wanted.get_key_value(tag)?;
-        Some(TagInput { tag: tag.clone(), is_wanted: is_wanted.clone(), sender: self.sender.clone(), dropped: self.dropped.clone() })
+        Some(TagInput {
+            tag: tag.clone(),
+            is_wanted: is_wanted.clone(),
+            sender: self.sender.clone(),
+            dropped: self.dropped.clone(),
+        })
     }
 
     /// Returns an enabled sending end for a tag of another segment.
     #[must_use]
     pub fn remote_input(&self, tag: &TagPath) -> TagInput {
         let is_wanted = Arc::new(AtomicBool::new(true));
-        TagInput { tag: tag.clone(), is_wanted, sender: self.sender.clone(), dropped: self.dropped.clone() }
+        TagInput {
+            tag: tag.clone(),
+            is_wanted,
+            sender: self.sender.clone(),
+            dropped: self.dropped.clone(),
+        }
     }
 
     /// Enables the feed for these tags, and disables it for all others.
@@ -95,7 +114,12 @@ impl TagInput {
 
     /// Queues a reading if its tag is enabled. Never waits.
     pub fn offer(&self, sample: &Sample) {
-        if self.is_wanted.load(Ordering::Relaxed) && self.sender.try_send((self.tag.clone(), sample.clone())).is_err() {
+        if self.is_wanted.load(Ordering::Relaxed)
+            && self
+                .sender
+                .try_send((self.tag.clone(), sample.clone()))
+                .is_err()
+        {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -111,8 +135,15 @@ mod tests {
         let tag = |name: &str| TagPath::parse(name).expect("a tag");
         let feed = AlarmFeed::new([tag("s/d/a"), tag("s/d/b")].into_iter());
         assert!(feed.input(&tag("s/d/c")).is_none());
-        let (input, other) = (feed.input(&tag("s/d/a")).expect("an input"), feed.input(&tag("s/d/b")).expect("an input"));
-        let sample = Sample { time: Timestamp(0), value: Some(Value::I64(1)), quality: Quality::Good };
+        let (input, other) = (
+            feed.input(&tag("s/d/a")).expect("an input"),
+            feed.input(&tag("s/d/b")).expect("an input"),
+        );
+        let sample = Sample {
+            time: Timestamp(0),
+            value: Some(Value::I64(1)),
+            quality: Quality::Good,
+        };
         input.offer(&sample);
         feed.set_wanted(&[&tag("s/d/a")].into());
         other.offer(&sample);

@@ -1,5 +1,5 @@
-//! Fetches the history files that this node lacks. A node that is new or was offline for long gets the data that the other nodes have
-//! already moved from their journals to files.
+//! Fetches the history files that this node lacks. A node that is new or was offline for long gets
+//! the data that the other nodes have already moved from their journals to files.
 //!
 //! ```text
 //!   this node                          another node
@@ -27,14 +27,17 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
-/// How often nodes compare their files. Data that is recorded in between is replicated by `history_sync`.
+/// How often nodes compare their files. Data that is recorded in between is replicated by
+/// `history_sync`.
 pub(super) const COMPARE_INTERVAL: Duration = Duration::from_secs(600);
-/// The first retry delay after a failure. It doubles with each further failure, because an unreachable node may be offline for days, and a
-/// damaged file stays damaged.
+/// The first retry delay after a failure. It doubles with each further failure, because an
+/// unreachable node may be offline for days, and a damaged file stays damaged.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
-/// The number of days compared per request. 100 segments with 144 chunks per day give a response of 3 MB, below gRPC's limit of 4 MB.
+/// The number of days compared per request. 100 segments with 144 chunks per day give a response of
+/// 3 MB, below gRPC's limit of 4 MB.
 const DAYS_PER_REQUEST: i64 = 31;
-/// The timeout of one request. It allows for one piece over the slowest link, or for reading the file footers of a month.
+/// The timeout of one request. It allows for one piece over the slowest link, or for reading the
+/// file footers of a month.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause between two pieces, which leaves the link free for heartbeats and samples.
 pub(super) const PIECE_PAUSE: Duration = Duration::from_millis(50);
@@ -43,8 +46,14 @@ pub(super) const PIECE_PAUSE: Duration = Duration::from_millis(50);
 pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
     let mut retry_delay = RETRY_DELAY_MIN;
     loop {
-        let others: Vec<(NodeId, String)> = cluster
-            .read(|machine| machine.nodes().iter().filter(|(id, _)| **id != me).map(|(id, node)| (*id, node.grpc.clone())).collect());
+        let others: Vec<(NodeId, String)> = cluster.read(|machine| {
+            machine
+                .nodes()
+                .iter()
+                .filter(|(id, _)| **id != me)
+                .map(|(id, node)| (*id, node.grpc.clone()))
+                .collect()
+        });
         let placement = recorder.placement();
         let kept = &placement.local;
         let mut is_complete = true;
@@ -53,7 +62,11 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
             let mut has_all = true;
             for tier in [Tier::Samples, Tier::Hours] {
                 if let Err(why) = catch_up(&cluster, &grpc, &recorder, tier, kept).await {
-                    tracing::debug!(node = grpc, why, "failed to synchronize history files with a node");
+                    tracing::debug!(
+                        node = grpc,
+                        why,
+                        "failed to synchronize history files with a node"
+                    );
                     has_all = false;
                 }
             }
@@ -69,29 +82,67 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
         let target = recorder.clone();
         let _ = spawn_blocking(move || target.set_complete(is_complete)).await;
         // Compare again when the recorder detects missing data or the timeout expires.
-        let _ = timeout(if is_complete { COMPARE_INTERVAL } else { retry_delay }, recorder.wait_for_missing_data()).await;
-        retry_delay = if is_complete { RETRY_DELAY_MIN } else { (retry_delay * 2).min(COMPARE_INTERVAL) };
+        let _ = timeout(
+            if is_complete {
+                COMPARE_INTERVAL
+            } else {
+                retry_delay
+            },
+            recorder.wait_for_missing_data(),
+        )
+        .await;
+        retry_delay = if is_complete {
+            RETRY_DELAY_MIN
+        } else {
+            (retry_delay * 2).min(COMPARE_INTERVAL)
+        };
     }
 }
 
 /// Fetches all files of the kept segments that one node has and this node lacks, newest days first.
-async fn catch_up(cluster: &Cluster, grpc: &str, recorder: &Arc<Recorder>, tier: Tier, kept: &KeptHistory) -> Result<(), String> {
+async fn catch_up(
+    cluster: &Cluster,
+    grpc: &str,
+    recorder: &Arc<Recorder>,
+    tier: Tier,
+    kept: &KeptHistory,
+) -> Result<(), String> {
     if !kept.keeps_all() && kept.segments.is_empty() {
         return Ok(());
     }
-    let segments: Vec<String> = if kept.keeps_all() { vec![] } else { kept.segments.iter().cloned().collect() };
-    let oldest_day = recorder.oldest_day(tier).ok_or("this node's own history is not open yet")?;
+    let segments: Vec<String> = if kept.keeps_all() {
+        vec![]
+    } else {
+        kept.segments.iter().cloned().collect()
+    };
+    let oldest_day = recorder
+        .oldest_day(tier)
+        .ok_or("this node's own history is not open yet")?;
     let mut client = cluster.peer(grpc).map_err(error_message)?;
     let mut to_day = day_of(clock::now().as_millis()) + 2;
     let mut result = Ok(());
     loop {
         let from_day = (to_day - DAYS_PER_REQUEST).max(oldest_day);
         let source = recorder.clone();
-        let local_files =
-            spawn_blocking(move || source.stored_files(tier, from_day..to_day)).await.map_err(error_message)?.map_err(error_message)?;
-        let days = day_digests(&local_files).into_iter().map(day_to_wire).collect();
-        let request = v1::CompareHistoryRequest { from_day, to_day, days, hours: tier == Tier::Hours, segments: segments.clone() };
-        let response = match timeout(REQUEST_TIMEOUT, client.compare_history(request)).await.map_err(error_message)? {
+        let local_files = spawn_blocking(move || source.stored_files(tier, from_day..to_day))
+            .await
+            .map_err(error_message)?
+            .map_err(error_message)?;
+        let days = day_digests(&local_files)
+            .into_iter()
+            .map(day_to_wire)
+            .collect();
+        let request = v1::CompareHistoryRequest {
+            from_day,
+            to_day,
+            days,
+            hours: tier == Tier::Hours,
+            segments: segments.clone(),
+        };
+        let response = match timeout(REQUEST_TIMEOUT, client.compare_history(request))
+            .await
+            .map_err(error_message)?
+        {
             Ok(response) => response.into_inner(),
             // The node runs an older version that has no history files.
             Err(status) if status.code() == Code::Unimplemented => return Ok(()),
@@ -103,7 +154,11 @@ async fn catch_up(cluster: &Cluster, grpc: &str, recorder: &Arc<Recorder>, tier:
             }
             let source = recorder.clone();
             let stored = stored_from_wire(&file);
-            if spawn_blocking(move || source.needs_file(tier, &stored)).await.map_err(error_message)?.map_err(error_message)? {
+            if spawn_blocking(move || source.needs_file(tier, &stored))
+                .await
+                .map_err(error_message)?
+                .map_err(error_message)?
+            {
                 // A damaged or deleted file must not prevent fetching the others.
                 result = result.and(fetch(cluster, grpc, recorder, file).await?);
             }
@@ -115,8 +170,14 @@ async fn catch_up(cluster: &Cluster, grpc: &str, recorder: &Arc<Recorder>, tier:
     }
 }
 
-/// Fetches and stores one file. The outer error means that the request to the node failed. The inner error concerns only this file.
-async fn fetch(cluster: &Cluster, grpc: &str, recorder: &Arc<Recorder>, file: v1::HistoryFile) -> Result<Result<(), String>, String> {
+/// Fetches and stores one file. The outer error means that the request to the node failed. The
+/// inner error concerns only this file.
+async fn fetch(
+    cluster: &Cluster,
+    grpc: &str,
+    recorder: &Arc<Recorder>,
+    file: v1::HistoryFile,
+) -> Result<Result<(), String>, String> {
     let mut client = cluster.peer(grpc).map_err(error_message)?;
     let tier = tier(file.hours);
     let segment = file.segment.clone();
@@ -124,23 +185,48 @@ async fn fetch(cluster: &Cluster, grpc: &str, recorder: &Arc<Recorder>, file: v1
     let size = usize::try_from(file.bytes).unwrap_or(usize::MAX);
     let mut bytes = Vec::new();
     let mut piece_size = PieceSize::default();
-    let name = v1::HistoryFile { epochs: vec![], firsts: vec![], nexts: vec![], ..file };
+    let name = v1::HistoryFile {
+        epochs: vec![],
+        firsts: vec![],
+        nexts: vec![],
+        ..file
+    };
     while bytes.len() < size {
-        let request = v1::PullHistoryFileRequest { file: Some(name.clone()), at: bytes.len() as u64, bytes_max: piece_size.bytes };
+        let request = v1::PullHistoryFileRequest {
+            file: Some(name.clone()),
+            at: bytes.len() as u64,
+            bytes_max: piece_size.bytes,
+        };
         piece_size.measure_if_due(&mut client).await;
         let sent_at = Instant::now();
-        let piece = timeout(REQUEST_TIMEOUT, client.pull_history_file(request)).await.map_err(error_message)?.map_err(error_message)?;
+        let piece = timeout(REQUEST_TIMEOUT, client.pull_history_file(request))
+            .await
+            .map_err(error_message)?
+            .map_err(error_message)?;
         // The file has been merged into another one, which the next comparison will list.
         let Some(piece) = piece.into_inner().data.filter(|piece| !piece.is_empty()) else {
-            return Ok(Err("the file does not exist on that node any more".to_owned()));
+            return Ok(Err(
+                "the file does not exist on that node any more".to_owned()
+            ));
         };
         piece_size.adapt(piece.len(), sent_at.elapsed());
         bytes.extend_from_slice(&piece);
         sleep(PIECE_PAUSE).await;
     }
-    tracing::info!(node = grpc, segment, day, bytes = size, "fetched a history file");
+    tracing::info!(
+        node = grpc,
+        segment,
+        day,
+        bytes = size,
+        "fetched a history file"
+    );
     let recorder = recorder.clone();
-    Ok(spawn_blocking(move || recorder.store_file(tier, &segment, day, bytes)).await.map_err(error_message)?.map_err(error_message))
+    Ok(
+        spawn_blocking(move || recorder.store_file(tier, &segment, day, bytes))
+            .await
+            .map_err(error_message)?
+            .map_err(error_message),
+    )
 }
 
 fn error_message(error: impl Display) -> String {
@@ -151,17 +237,52 @@ fn error_message(error: impl Display) -> String {
 ///
 /// # Errors
 /// Returns disk errors.
-pub async fn compare(recorder: Arc<Recorder>, request: v1::CompareHistoryRequest) -> io::Result<v1::CompareHistoryResponse> {
-    let v1::CompareHistoryRequest { from_day, to_day, days, hours, segments } = request;
+pub async fn compare(
+    recorder: Arc<Recorder>,
+    request: v1::CompareHistoryRequest,
+) -> io::Result<v1::CompareHistoryResponse> {
+    let v1::CompareHistoryRequest {
+        from_day,
+        to_day,
+        days,
+        hours,
+        segments,
+    } = request;
     let tier = tier(hours);
-    let peer_digests: Vec<DayDigest> =
-        days.into_iter().map(|v1::HistoryDay { segment, day, crc32 }| DayDigest { segment, day, crc32 }).collect();
+    let peer_digests: Vec<DayDigest> = days
+        .into_iter()
+        .map(
+            |v1::HistoryDay {
+                 segment,
+                 day,
+                 crc32,
+             }| DayDigest {
+                segment,
+                day,
+                crc32,
+            },
+        )
+        .collect();
     let compare = move || {
         let mut files = recorder.stored_files(tier, from_day..to_day)?;
-        files.retain(|file| segments.is_empty() || segments.iter().any(|segment| segment == base_segment(&file.name.segment)));
+        files.retain(|file| {
+            segments.is_empty()
+                || segments
+                    .iter()
+                    .any(|segment| segment == base_segment(&file.name.segment))
+        });
         let files = differing_files(files, &peer_digests);
-        let files = files.into_iter().map(|file| v1::HistoryFile { hours, ..stored_to_wire(file) }).collect();
-        Ok(v1::CompareHistoryResponse { files, older_day: recorder.day_before(tier, from_day) })
+        let files = files
+            .into_iter()
+            .map(|file| v1::HistoryFile {
+                hours,
+                ..stored_to_wire(file)
+            })
+            .collect();
+        Ok(v1::CompareHistoryResponse {
+            files,
+            older_day: recorder.day_before(tier, from_day),
+        })
     };
     PEER_READS.run(compare).await
 }
@@ -170,30 +291,83 @@ pub async fn compare(recorder: Arc<Recorder>, request: v1::CompareHistoryRequest
 ///
 /// # Errors
 /// Returns disk errors.
-pub async fn serve(recorder: Arc<Recorder>, request: v1::PullHistoryFileRequest) -> io::Result<v1::PullHistoryFileResponse> {
+pub async fn serve(
+    recorder: Arc<Recorder>,
+    request: v1::PullHistoryFileRequest,
+) -> io::Result<v1::PullHistoryFileResponse> {
     let file = request.file.unwrap_or_default();
     let tier = tier(file.hours);
     let name = stored_from_wire(&file).name;
-    let piece = PEER_READS.run(move || recorder.read_file_range(tier, &name, request.at, request.bytes_max as usize)).await?;
-    Ok(v1::PullHistoryFileResponse { data: piece.map(Into::into) })
+    let piece = PEER_READS
+        .run(move || recorder.read_file_range(tier, &name, request.at, request.bytes_max as usize))
+        .await?;
+    Ok(v1::PullHistoryFileResponse {
+        data: piece.map(Into::into),
+    })
 }
 
 const fn tier(hours: bool) -> Tier {
     if hours { Tier::Hours } else { Tier::Samples }
 }
 
-fn day_to_wire(DayDigest { segment, day, crc32 }: DayDigest) -> v1::HistoryDay {
-    v1::HistoryDay { segment, day, crc32 }
+fn day_to_wire(
+    DayDigest {
+        segment,
+        day,
+        crc32,
+    }: DayDigest,
+) -> v1::HistoryDay {
+    v1::HistoryDay {
+        segment,
+        day,
+        crc32,
+    }
 }
 
-fn stored_to_wire(StoredFile { name: FileName { segment, day, number }, bytes, chunks }: StoredFile) -> v1::HistoryFile {
+fn stored_to_wire(
+    StoredFile {
+        name: FileName {
+            segment,
+            day,
+            number,
+        },
+        bytes,
+        chunks,
+    }: StoredFile,
+) -> v1::HistoryFile {
     let column = |number: fn((&(Epoch, u64), &u64)) -> u64| chunks.iter().map(number).collect();
-    let (epochs, firsts, nexts) = (column(|(key, _)| key.0.0), column(|(key, _)| key.1), column(|(_, next)| *next));
-    v1::HistoryFile { segment, day, number, bytes, epochs, firsts, nexts, hours: false }
+    let (epochs, firsts, nexts) = (
+        column(|(key, _)| key.0.0),
+        column(|(key, _)| key.1),
+        column(|(_, next)| *next),
+    );
+    v1::HistoryFile {
+        segment,
+        day,
+        number,
+        bytes,
+        epochs,
+        firsts,
+        nexts,
+        hours: false,
+    }
 }
 
 fn stored_from_wire(file: &v1::HistoryFile) -> StoredFile {
-    let name = FileName { segment: file.segment.clone(), day: file.day, number: file.number };
-    let chunks = file.epochs.iter().zip(&file.firsts).zip(&file.nexts).map(|((epoch, first), next)| ((Epoch(*epoch), *first), *next));
-    StoredFile { name, bytes: file.bytes, chunks: chunks.collect() }
+    let name = FileName {
+        segment: file.segment.clone(),
+        day: file.day,
+        number: file.number,
+    };
+    let chunks = file
+        .epochs
+        .iter()
+        .zip(&file.firsts)
+        .zip(&file.nexts)
+        .map(|((epoch, first), next)| ((Epoch(*epoch), *first), *next));
+    StoredFile {
+        name,
+        bytes: file.bytes,
+        chunks: chunks.collect(),
+    }
 }

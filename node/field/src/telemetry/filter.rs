@@ -1,4 +1,5 @@
-//! The tag filter of a subscription. The result is cached per tag, so that each glob is matched only once.
+//! The tag filter of a subscription. The result is cached per tag, so that each glob is matched
+//! only once.
 
 use labkeeper_model::{NodeId, Selector, TagPath};
 
@@ -7,7 +8,8 @@ use labkeeper_model::{NodeId, Selector, TagPath};
 pub struct Filter {
     selectors: Vec<Selector>,
     origin: Option<NodeId>,
-    /// Whether a selector matches each tag, indexed by tag id. An entry is `None` if it has not been computed yet.
+    /// Whether a selector matches each tag, indexed by tag id. An entry is `None` if it has not
+    /// been computed yet.
     matched: Vec<Option<bool>>,
 }
 
@@ -15,13 +17,19 @@ impl Filter {
     /// Selects the tags that match any of the globs, or all tags if there is no glob.
     #[must_use]
     pub fn by_selectors(selectors: Vec<Selector>) -> Self {
-        Self { selectors, ..Self::default() }
+        Self {
+            selectors,
+            ..Self::default()
+        }
     }
 
     /// Selects the samples that one node has measured.
     #[must_use]
     pub fn by_origin(origin: NodeId) -> Self {
-        Self { origin: Some(origin), ..Self::default() }
+        Self {
+            origin: Some(origin),
+            ..Self::default()
+        }
     }
 
     /// Returns whether a sample of this tag from `origin` is selected.
@@ -33,6 +41,8 @@ impl Filter {
         if self.matched.len() <= id {
             self.matched.resize(id + 1, None);
         }
-        *self.matched[id].get_or_insert_with(|| self.selectors.is_empty() || self.selectors.iter().any(|s| s.matches(path)))
+        *self.matched[id].get_or_insert_with(|| {
+            self.selectors.is_empty() || self.selectors.iter().any(|s| s.matches(path))
+        })
     }
 }

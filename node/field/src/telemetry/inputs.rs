@@ -1,7 +1,7 @@
 //! The inputs of conditions: the value, unit, quality and age of any tag in the site.
 //!
-//! Tags of the owner's own segment come directly from its buses. Other tags come from the table of latest samples, whether this
-//! node or another one owns them. No deadband applies to them.
+//! Tags of the owner's own segment come directly from its buses. Other tags come from the table of
+//! latest samples, whether this node or another one owns them. No deadband applies to them.
 //!
 //! This module does not depend on what the conditions are used for.
 
@@ -12,7 +12,9 @@ use super::readings::{Readings, stale_after};
 use crate::peers::Peers;
 use labkeeper_expression::{Input, Inputs};
 use labkeeper_host::clock;
-use labkeeper_model::{BadReason, NodeId, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
+use labkeeper_model::{
+    BadReason, NodeId, Quality, Sample, TagPath, Timestamp, UncertainReason, Value,
+};
 use labkeeper_raft::Cluster;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +32,20 @@ pub struct TagInputs {
 impl TagInputs {
     /// Creates the inputs for the owner `me`, whose buses store their readings in `raw_readings`.
     #[must_use]
-    pub const fn new(me: NodeId, cluster: Cluster, latest: Arc<LatestSamples>, peers: Arc<Peers>, raw_readings: Arc<RawReadings>) -> Self {
-        Self { me, cluster, latest, peers, raw_readings }
+    pub const fn new(
+        me: NodeId,
+        cluster: Cluster,
+        latest: Arc<LatestSamples>,
+        peers: Arc<Peers>,
+        raw_readings: Arc<RawReadings>,
+    ) -> Self {
+        Self {
+            me,
+            cluster,
+            latest,
+            peers,
+            raw_readings,
+        }
     }
 
     /// Connects a monitor to the readings of its tags.
@@ -50,7 +64,8 @@ impl TagInputs {
         self.raw_readings.tag(tag).is_some()
     }
 
-    /// Like `input`, but the last good reading stays valid for `max_age`. A lost or "busy" response does not invalidate it.
+    /// Like `input`, but the last good reading stays valid for `max_age`. A lost or "busy" response
+    /// does not invalidate it.
     #[must_use]
     pub fn input_with_max_age(&self, tag: &TagPath, max_age: Duration) -> Option<Input> {
         let input = self.input(tag)?;
@@ -60,9 +75,15 @@ impl TagInputs {
     /// Returns the value and the age of the tag's last good reading, if that may still be correct.
     pub(crate) fn last_good(&self, tag: &TagPath) -> Option<(Option<Value>, Duration)> {
         if let Some(shared) = self.raw_readings.tag(tag) {
-            shared.lock().readings.last_good().map(|good| (good.sample.value.clone(), good.age(clock::boot())))
+            shared
+                .lock()
+                .readings
+                .last_good()
+                .map(|good| (good.sample.value.clone(), good.age(clock::boot())))
         } else {
-            self.latest.last_good(tag).map(|good| (good.value, clock::now().saturating_since(good.time)))
+            self.latest
+                .last_good(tag)
+                .map(|good| (good.value, clock::now().saturating_since(good.time)))
         }
     }
 
@@ -73,17 +94,46 @@ impl TagInputs {
             let (sample, age) = if let Some(shared) = self.raw_readings.tag(tag) {
                 let reading = shared.lock().readings.last.clone();
                 let now = clock::boot();
-                let since_arrival = reading.as_ref().map_or(Duration::MAX, |reading| now.saturating_since(reading.at));
-                let age = reading.as_ref().map_or(Duration::MAX, |reading| reading.age(now));
-                (mark_if_stale(reading.map(|reading| reading.sample), since_arrival, device.poll_interval(spec)), age)
+                let since_arrival = reading
+                    .as_ref()
+                    .map_or(Duration::MAX, |reading| now.saturating_since(reading.at));
+                let age = reading
+                    .as_ref()
+                    .map_or(Duration::MAX, |reading| reading.age(now));
+                (
+                    mark_if_stale(
+                        reading.map(|reading| reading.sample),
+                        since_arrival,
+                        device.poll_interval(spec),
+                    ),
+                    age,
+                )
             } else {
                 let now = clock::now();
                 let is_reachable = |node| self.peers.is_reachable(node, Some(self.me));
-                let sample = Readings { machine, latest: &self.latest, is_reachable: &is_reachable, now }.sample(tag, device);
-                let age = if sample.value.is_some() { now.saturating_since(sample.time) } else { Duration::MAX };
+                let sample = Readings {
+                    machine,
+                    latest: &self.latest,
+                    is_reachable: &is_reachable,
+                    now,
+                }
+                .sample(tag, device);
+                let age = if sample.value.is_some() {
+                    now.saturating_since(sample.time)
+                } else {
+                    Duration::MAX
+                };
                 (sample, age)
             };
-            Some((Input { value: sample.value, unit: spec.unit.clone(), quality: sample.quality, age }, sample.time))
+            Some((
+                Input {
+                    value: sample.value,
+                    unit: spec.unit.clone(),
+                    quality: sample.quality,
+                    age,
+                },
+                sample.time,
+            ))
         })
     }
 }
@@ -95,22 +145,42 @@ impl Inputs for TagInputs {
     }
 }
 
-/// Replaces the input with the last good value if that is at most `max_age` old. Otherwise, a good input becomes stale and any other input
-/// is unchanged.
-pub(super) fn apply_max_age(input: Input, good: Option<(Option<Value>, Duration)>, max_age: Duration) -> Input {
+/// Replaces the input with the last good value if that is at most `max_age` old. Otherwise, a good
+/// input becomes stale and any other input is unchanged.
+pub(super) fn apply_max_age(
+    input: Input,
+    good: Option<(Option<Value>, Duration)>,
+    max_age: Duration,
+) -> Input {
     match good {
-        Some((value, age)) if age <= max_age => Input { value, age, quality: Quality::Good, ..input },
-        _ if input.quality == Quality::Good => Input { quality: Quality::Uncertain(UncertainReason::Stale), ..input },
+        Some((value, age)) if age <= max_age => Input {
+            value,
+            age,
+            quality: Quality::Good,
+            ..input
+        },
+        _ if input.quality == Quality::Good => Input {
+            quality: Quality::Uncertain(UncertainReason::Stale),
+            ..input
+        },
         _ => input,
     }
 }
 
-/// Returns a local reading, marked as stale if it is too old. A missing reading becomes `NotYetRead`.
+/// Returns a local reading, marked as stale if it is too old. A missing reading becomes
+/// `NotYetRead`.
 fn mark_if_stale(sample: Option<Sample>, age: Duration, poll: Duration) -> Sample {
-    let not_yet_read = || Sample { time: clock::now(), value: None, quality: Quality::Bad(BadReason::NotYetRead) };
+    let not_yet_read = || Sample {
+        time: clock::now(),
+        value: None,
+        quality: Quality::Bad(BadReason::NotYetRead),
+    };
     let sample = sample.unwrap_or_else(not_yet_read);
     match sample.quality {
-        Quality::Good if age > stale_after(poll) => Sample { quality: Quality::Uncertain(UncertainReason::Stale), ..sample },
+        Quality::Good if age > stale_after(poll) => Sample {
+            quality: Quality::Uncertain(UncertainReason::Stale),
+            ..sample
+        },
         _ => sample,
     }
 }
@@ -123,27 +193,62 @@ mod tests {
 
     #[test]
     fn last_good_value_is_valid_until_max_age() {
-        let input = |quality| Input { value: None, unit: String::new(), quality, age: Duration::ZERO };
+        let input = |quality| Input {
+            value: None,
+            unit: String::new(),
+            quality,
+            age: Duration::ZERO,
+        };
         let effective = |quality, age_ms| {
             let good = Some((Some(Value::I64(7)), Duration::from_millis(age_ms)));
-            let Input { value, quality, .. } = apply_max_age(input(quality), good, Duration::from_secs(5));
+            let Input { value, quality, .. } =
+                apply_max_age(input(quality), good, Duration::from_secs(5));
             (value, quality)
         };
-        let (lost, stale) = (Quality::Bad(BadReason::Timeout), Quality::Uncertain(UncertainReason::Stale));
+        let (lost, stale) = (
+            Quality::Bad(BadReason::Timeout),
+            Quality::Uncertain(UncertainReason::Stale),
+        );
         for quality in [Quality::Good, lost, stale] {
-            assert_eq!(effective(quality, 5_000), (Some(Value::I64(7)), Quality::Good), "{quality}");
+            assert_eq!(
+                effective(quality, 5_000),
+                (Some(Value::I64(7)), Quality::Good),
+                "{quality}"
+            );
         }
-        assert_eq!([effective(lost, 5_001).1, effective(stale, 5_001).1, effective(Quality::Good, 5_001).1], [lost, stale, stale]);
-        assert_eq!(apply_max_age(input(lost), None, Duration::MAX).quality, lost, "there is no good reading yet");
+        assert_eq!(
+            [
+                effective(lost, 5_001).1,
+                effective(stale, 5_001).1,
+                effective(Quality::Good, 5_001).1
+            ],
+            [lost, stale, stale]
+        );
+        assert_eq!(
+            apply_max_age(input(lost), None, Duration::MAX).quality,
+            lost,
+            "there is no good reading yet"
+        );
     }
 
     #[test]
     fn good_reading_becomes_stale_when_too_old() {
-        let good = Sample { time: Timestamp(0), value: Some(Value::I64(7)), quality: Quality::Good };
-        let quality = |sample, age_ms| mark_if_stale(sample, Duration::from_millis(age_ms), POLL).quality;
+        let good = Sample {
+            time: Timestamp(0),
+            value: Some(Value::I64(7)),
+            quality: Quality::Good,
+        };
+        let quality =
+            |sample, age_ms| mark_if_stale(sample, Duration::from_millis(age_ms), POLL).quality;
         assert_eq!(quality(Some(good.clone()), 2_000), Quality::Good);
-        assert_eq!(quality(Some(good.clone()), 2_001), Quality::Uncertain(UncertainReason::Stale));
-        let bad = Sample { quality: Quality::Bad(BadReason::Timeout), ..good };
+        assert_eq!(
+            quality(Some(good.clone()), 2_001),
+            Quality::Uncertain(UncertainReason::Stale)
+        );
+        let bad = Sample {
+            quality: Quality::Bad(BadReason::Timeout),
+            ..good
+        };
         assert_eq!(quality(Some(bad), 60_000), Quality::Bad(BadReason::Timeout));
         assert_eq!(quality(None, 0), Quality::Bad(BadReason::NotYetRead));
     }

@@ -1,9 +1,11 @@
 //! The latest sample of every tag in the site, from whichever node measured it.
 //!
-//! Tags get ids in the order in which they are first seen. Ids are never reused, so the table's size is bounded by the number of tags that
-//! the site has had since the node started. A tag takes about 200 bytes with its path, and more while its latest sample is not good.
+//! Tags get ids in the order in which they are first seen. Ids are never reused, so the table's
+//! size is bounded by the number of tags that the site has had since the node started. A tag takes
+//! about 200 bytes with its path, and more while its latest sample is not good.
 //!
-//! The table does not depend on segment ownership. It stores which node measured each sample, and `readings` derives the quality from that.
+//! The table does not depend on segment ownership. It stores which node measured each sample, and
+//! `readings` derives the quality from that.
 
 use super::alarm_feed::TagInput;
 use super::arrays::LatestArrays;
@@ -13,7 +15,9 @@ use super::monitor::MonitorInput;
 use super::relay_rounds::RelayRounds;
 use super::subscription::Subscription;
 use labkeeper_host::clock;
-use labkeeper_model::{BadReason, Moment, NodeId, Quality, Sample, Selector, TagPath, UncertainReason};
+use labkeeper_model::{
+    BadReason, Moment, NodeId, Quality, Sample, Selector, TagPath, UncertainReason,
+};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
@@ -26,7 +30,8 @@ pub struct MeasuredSample {
     pub sample: Sample,
     /// The message from the device or its driver that explains a quality other than good.
     pub quality_message: Option<Arc<str>>,
-    /// Whether the device itself reports that it has no valid value. Set only for the inputs of other segments.
+    /// Whether the device itself reports that it has no valid value. Set only for the inputs of
+    /// other segments.
     pub is_unreliable: bool,
 }
 
@@ -48,7 +53,13 @@ impl Default for LatestSamples {
     fn default() -> Self {
         // No run of a node has more changes than nanoseconds.
         let changes = Mutex::new(ChangeLog::new(clock::now().0.unsigned_abs()));
-        Self { tags: RwLock::default(), changes, missed: Mutex::default(), arrays: LatestArrays::default(), relay_rounds: OnceLock::new() }
+        Self {
+            tags: RwLock::default(),
+            changes,
+            missed: Mutex::default(),
+            arrays: LatestArrays::default(),
+            relay_rounds: OnceLock::new(),
+        }
     }
 }
 
@@ -60,7 +71,8 @@ struct Tags {
     published: u64,
 }
 
-/// Samples for a relay stream: every change of an input of another segment's condition, and then the latest sample of every other tag.
+/// Samples for a relay stream: every change of an input of another segment's condition, and then
+/// the latest sample of every other tag.
 #[derive(Debug, Default)]
 pub(super) struct RelayBatch {
     pub(super) samples: Vec<(u32, MeasuredSample)>,
@@ -94,21 +106,35 @@ struct Readers {
     alarm_feeds: Vec<Weak<TagInput>>,
 }
 
-/// Delivers a sample to a monitor. Its age is taken from the wall clock, because another node may have measured it.
+/// Delivers a sample to a monitor. Its age is taken from the wall clock, because another node may
+/// have measured it.
 fn deliver(monitor: &MonitorInput, sample: &Sample) {
     let now = clock::boot();
-    monitor.put(sample, now.saturating_sub(clock::now().saturating_since(sample.time)), now);
+    monitor.put(
+        sample,
+        now.saturating_sub(clock::now().saturating_since(sample.time)),
+        now,
+    );
 }
 
 impl Tags {
     /// Stores a sample, and passes it to the tag's readers.
     fn store(&mut self, id: u32, measured: MeasuredSample) {
-        let Some(row) = self.rows.get_mut(id as usize) else { return };
+        let Some(row) = self.rows.get_mut(id as usize) else {
+            return;
+        };
         row.count += 1;
         let (origin, is_good) = (measured.origin, measured.sample.quality == Quality::Good);
         if let Some(readers) = &row.readers {
-            readers.monitors.iter().for_each(|monitor| deliver(monitor, &measured.sample));
-            readers.alarm_feeds.iter().filter_map(Weak::upgrade).for_each(|feed| feed.offer(&measured.sample));
+            readers
+                .monitors
+                .iter()
+                .for_each(|monitor| deliver(monitor, &measured.sample));
+            readers
+                .alarm_feeds
+                .iter()
+                .filter_map(Weak::upgrade)
+                .for_each(|feed| feed.offer(&measured.sample));
         }
         if measured.sample.quality == Quality::Uncertain(UncertainReason::Stale) {
             row.stale = Some(Box::new(measured.clone()));
@@ -119,11 +145,16 @@ impl Tags {
             row.invalidate_last_good();
         } else if is_good {
             (row.good, row.stale) = (None, None);
-        } else if let Some(previous) = previous.filter(|previous| previous.sample.quality == Quality::Good) {
+        } else if let Some(previous) =
+            previous.filter(|previous| previous.sample.quality == Quality::Good)
+        {
             row.good = Some(Box::new(previous));
         }
         self.published += 1;
-        self.watchers.iter().filter_map(Weak::upgrade).for_each(|watcher| watcher.mark(id, &row.path, origin));
+        self.watchers
+            .iter()
+            .filter_map(Weak::upgrade)
+            .for_each(|watcher| watcher.mark(id, &row.path, origin));
     }
 }
 
@@ -131,17 +162,21 @@ impl Row {
     fn invalidate_last_good(&mut self) {
         self.good = None;
         if let Some(readers) = &self.readers {
-            readers.monitors.iter().for_each(|monitor| monitor.invalidate_last_good(clock::boot()));
+            readers
+                .monitors
+                .iter()
+                .for_each(|monitor| monitor.invalidate_last_good(clock::boot()));
         }
     }
 }
 
-/// The number of rows that a [`Cursor`] reads while it holds the table's lock. Copying them takes about 20 us, and a device poll may have
-/// to wait that long.
+/// The number of rows that a [`Cursor`] reads while it holds the table's lock. Copying them takes
+/// about 20 us, and a device poll may have to wait that long.
 const ROWS_PER_LOCK: usize = 256;
 
-/// A client's position in the table. The client's thread matches the selectors and finds the changes. Unlike a [`Subscription`], a cursor
-/// adds no work to [`LatestSamples::publish`], so polling costs the same with any number of cursors.
+/// A client's position in the table. The client's thread matches the selectors and finds the
+/// changes. Unlike a [`Subscription`], a cursor adds no work to [`LatestSamples::publish`], so
+/// polling costs the same with any number of cursors.
 #[derive(Debug)]
 pub struct Cursor {
     selectors: Vec<Selector>,
@@ -152,14 +187,19 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Selects the tags that match any of the selectors, or all tags if there is none. The first read returns all their samples.
+    /// Selects the tags that match any of the selectors, or all tags if there is none. The first
+    /// read returns all their samples.
     #[must_use]
     pub const fn new(selectors: Vec<Selector>) -> Self {
-        Self { selectors, compared: 0, selected: vec![] }
+        Self {
+            selectors,
+            compared: 0,
+            selected: vec![],
+        }
     }
 
-    /// Returns the latest sample of each selected tag that has changed since the last read, and the number of older samples that were
-    /// skipped.
+    /// Returns the latest sample of each selected tag that has changed since the last read, and the
+    /// number of older samples that were skipped.
     pub fn read(&mut self, latest: &LatestSamples) -> (Vec<(u32, MeasuredSample)>, u64) {
         self.select_new_rows(latest);
         let mut changed = vec![];
@@ -180,13 +220,25 @@ impl Cursor {
     fn select_new_rows(&mut self, latest: &LatestSamples) {
         loop {
             let copy = |row: &Row| (row.path.clone(), row.count);
-            let rows: Vec<_> = latest.tags.read().rows[self.compared..].iter().take(ROWS_PER_LOCK).map(copy).collect();
+            let rows: Vec<_> = latest.tags.read().rows[self.compared..]
+                .iter()
+                .take(ROWS_PER_LOCK)
+                .map(copy)
+                .collect();
             if rows.is_empty() {
                 return;
             }
             for (path, count) in rows {
-                if self.selectors.is_empty() || self.selectors.iter().any(|selector| selector.matches(&path)) {
-                    self.selected.push((u32::try_from(self.compared).unwrap_or(u32::MAX), count.saturating_sub(1)));
+                if self.selectors.is_empty()
+                    || self
+                        .selectors
+                        .iter()
+                        .any(|selector| selector.matches(&path))
+                {
+                    self.selected.push((
+                        u32::try_from(self.compared).unwrap_or(u32::MAX),
+                        count.saturating_sub(1),
+                    ));
                 }
                 self.compared += 1;
             }
@@ -218,15 +270,34 @@ impl LatestSamples {
         id
     }
 
-    /// Stores a sample of this node, and marks the tag as changed in every matching subscription. Never waits for a subscriber.
-    pub fn publish(&self, id: u32, origin: NodeId, sample: Sample, quality_message: Option<Arc<str>>) {
+    /// Stores a sample of this node, and marks the tag as changed in every matching subscription.
+    /// Never waits for a subscriber.
+    pub fn publish(
+        &self,
+        id: u32,
+        origin: NodeId,
+        sample: Sample,
+        quality_message: Option<Arc<str>>,
+    ) {
         let mut tags = self.tags.write();
-        let measured = MeasuredSample { origin, sample, quality_message, is_unreliable: false };
-        let is_same = |previous: &MeasuredSample| {
-            previous.sample.value == measured.sample.value && previous.sample.quality == measured.sample.quality
+        let measured = MeasuredSample {
+            origin,
+            sample,
+            quality_message,
+            is_unreliable: false,
         };
-        if tags.rows.get(id as usize).is_some_and(|row| row.is_remote_input && !row.measured.as_ref().is_some_and(is_same)) {
-            self.changes.lock().push(id, measured.clone(), clock::boot());
+        let is_same = |previous: &MeasuredSample| {
+            previous.sample.value == measured.sample.value
+                && previous.sample.quality == measured.sample.quality
+        };
+        if tags
+            .rows
+            .get(id as usize)
+            .is_some_and(|row| row.is_remote_input && !row.measured.as_ref().is_some_and(is_same))
+        {
+            self.changes
+                .lock()
+                .push(id, measured.clone(), clock::boot());
         }
         tags.store(id, measured);
     }
@@ -237,8 +308,13 @@ impl LatestSamples {
         while let Some((id, measured)) = samples.next() {
             let mut tags = self.tags.write();
             tags.store(id, measured);
-            // An alarm would ignore a delayed change as stale if it saw that as the latest sample, so inputs are stored under one lock.
-            while let Some((id, measured)) = samples.next_if(|(id, _)| tags.rows.get(*id as usize).is_some_and(|row| row.is_remote_input)) {
+            // An alarm would ignore a delayed change as stale if it saw that as the latest sample,
+            // so inputs are stored under one lock.
+            while let Some((id, measured)) = samples.next_if(|(id, _)| {
+                tags.rows
+                    .get(*id as usize)
+                    .is_some_and(|row| row.is_remote_input)
+            }) {
                 tags.store(id, measured);
             }
         }
@@ -252,25 +328,44 @@ impl LatestSamples {
     /// Returns the tags for which missed changes were recorded at or after `since`.
     #[must_use]
     pub fn missed_since(&self, since: Moment) -> Vec<TagPath> {
-        self.missed.lock().iter().filter(|(_, at)| **at >= since).map(|(tag, _)| tag.clone()).collect()
+        self.missed
+            .lock()
+            .iter()
+            .filter(|(_, at)| **at >= since)
+            .map(|(tag, _)| tag.clone())
+            .collect()
     }
 
-    /// Discards the last good sample of another segment's input, on every node, because the device reports that it has no valid value.
+    /// Discards the last good sample of another segment's input, on every node, because the device
+    /// reports that it has no valid value.
     pub fn mark_unreliable(&self, id: u32) {
         if !self.is_remote_input(id) {
             return;
         }
         let mut tags = self.tags.write();
         let Tags { rows, watchers, .. } = &mut *tags;
-        let Some(row) = rows.get_mut(id as usize) else { return };
-        let Some(measured) = &mut row.measured else { return };
-        // A new owner reports these qualities while it waits for the first push. They do not contradict the previous owner's sample.
-        if matches!(measured.sample.quality, Quality::Bad(BadReason::NotYetRead) | Quality::Uncertain(UncertainReason::Stale)) {
+        let Some(row) = rows.get_mut(id as usize) else {
+            return;
+        };
+        let Some(measured) = &mut row.measured else {
+            return;
+        };
+        // A new owner reports these qualities while it waits for the first push. They do not
+        // contradict the previous owner's sample.
+        if matches!(
+            measured.sample.quality,
+            Quality::Bad(BadReason::NotYetRead) | Quality::Uncertain(UncertainReason::Stale)
+        ) {
             return;
         }
         measured.is_unreliable = true;
-        self.changes.lock().push(id, measured.clone(), clock::boot());
-        watchers.iter().filter_map(Weak::upgrade).for_each(|watcher| watcher.mark(id, &row.path, measured.origin));
+        self.changes
+            .lock()
+            .push(id, measured.clone(), clock::boot());
+        watchers
+            .iter()
+            .filter_map(Weak::upgrade)
+            .for_each(|watcher| watcher.mark(id, &row.path, measured.origin));
         row.invalidate_last_good();
     }
 
@@ -278,14 +373,16 @@ impl LatestSamples {
     pub fn connect_alarms(&self, path: &TagPath, feed: &Arc<TagInput>) {
         let id = self.id(path);
         let mut tags = self.tags.write();
-        let Some(row) = tags.rows.get_mut(id as usize) else { return };
+        let Some(row) = tags.rows.get_mut(id as usize) else {
+            return;
+        };
         let feeds = &mut row.readers.get_or_insert_default().alarm_feeds;
         feeds.retain(|feed| feed.strong_count() > 0);
         feeds.push(Arc::downgrade(feed));
     }
 
-    /// Sets the tags that are read by a condition or a computed tag of another segment. No deadband applies to them, and the relay sends
-    /// each of their changes.
+    /// Sets the tags that are read by a condition or a computed tag of another segment. No deadband
+    /// applies to them, and the relay sends each of their changes.
     pub fn set_remote_inputs(&self, inputs: &BTreeSet<TagPath>) {
         let ids: BTreeSet<u32> = inputs.iter().map(|path| self.id(path)).collect();
         for (id, row) in (0u32..).zip(&mut self.tags.write().rows) {
@@ -296,40 +393,71 @@ impl LatestSamples {
     /// Returns whether an interlock, an alarm or a computed tag of another segment reads the tag.
     #[must_use]
     pub fn is_remote_input(&self, id: u32) -> bool {
-        self.tags.read().rows.get(id as usize).is_some_and(|row| row.is_remote_input)
+        self.tags
+            .read()
+            .rows
+            .get(id as usize)
+            .is_some_and(|row| row.is_remote_input)
     }
 
     /// Delivers the current sample of a tag to a monitor, and every later one.
     pub fn connect(&self, monitor: MonitorInput) {
         let id = self.id(monitor.tag());
         let mut tags = self.tags.write();
-        let Some(row) = tags.rows.get_mut(id as usize) else { return };
-        row.good.as_deref().into_iter().chain(&row.measured).for_each(|measured| deliver(&monitor, &measured.sample));
+        let Some(row) = tags.rows.get_mut(id as usize) else {
+            return;
+        };
+        row.good
+            .as_deref()
+            .into_iter()
+            .chain(&row.measured)
+            .for_each(|measured| deliver(&monitor, &measured.sample));
         let monitors = &mut row.readers.get_or_insert_default().monitors;
         monitors.retain(MonitorInput::is_open);
         monitors.push(monitor);
     }
 
-    /// Reads the changes from `next_change` on, and the latest samples of the tags that `take_ids` returns. The samples of each tag are in
-    /// measurement order, and inputs come first. Without `next_change`, no earlier changes are included.
-    pub(super) fn read_for_relay(&self, next_change: Option<u64>, take_ids: impl FnOnce() -> Vec<u32>) -> RelayBatch {
+    /// Reads the changes from `next_change` on, and the latest samples of the tags that `take_ids`
+    /// returns. The samples of each tag are in measurement order, and inputs come first. Without
+    /// `next_change`, no earlier changes are included.
+    pub(super) fn read_for_relay(
+        &self,
+        next_change: Option<u64>,
+        take_ids: impl FnOnce() -> Vec<u32>,
+    ) -> RelayBatch {
         // The lock keeps out new samples, which could otherwise overtake the queued ones.
         let tags = self.tags.read();
         let end = self.changes.lock().end();
-        let (mut samples, missed) = self.changes.lock().since(next_change.unwrap_or(end), clock::boot());
-        let queued: BTreeMap<u32, _> = samples.iter().map(|(id, measured)| (*id, measured.sample.time)).collect();
+        let (mut samples, missed) = self
+            .changes
+            .lock()
+            .since(next_change.unwrap_or(end), clock::boot());
+        let queued: BTreeMap<u32, _> = samples
+            .iter()
+            .map(|(id, measured)| (*id, measured.sample.time))
+            .collect();
         let mut ids = take_ids();
         ids.sort_by_key(|id| !tags.rows[*id as usize].is_remote_input);
-        let latest = ids.into_iter().filter_map(|id| Some((id, tags.rows[id as usize].measured.clone()?)));
-        samples.extend(latest.filter(|(id, measured)| queued.get(id) != Some(&measured.sample.time)));
-        RelayBatch { samples, next_change: end, missed }
+        let latest = ids
+            .into_iter()
+            .filter_map(|id| Some((id, tags.rows[id as usize].measured.clone()?)));
+        samples
+            .extend(latest.filter(|(id, measured)| queued.get(id) != Some(&measured.sample.time)));
+        RelayBatch {
+            samples,
+            next_change: end,
+            missed,
+        }
     }
 
     /// Returns the latest sample of a tag.
     #[must_use]
     pub fn get(&self, path: &TagPath) -> Option<MeasuredSample> {
         let tags = self.tags.read();
-        tags.rows.get(*tags.ids.get(path)? as usize)?.measured.clone()
+        tags.rows
+            .get(*tags.ids.get(path)? as usize)?
+            .measured
+            .clone()
     }
 
     /// Returns the latest good sample of a tag, from any node.
@@ -337,13 +465,24 @@ impl LatestSamples {
     pub fn last_good(&self, path: &TagPath) -> Option<Sample> {
         let tags = self.tags.read();
         let row = tags.rows.get(*tags.ids.get(path)? as usize)?;
-        let latest = row.measured.as_ref().filter(|latest| latest.sample.quality == Quality::Good);
-        latest.or(row.good.as_deref()).map(|measured| measured.sample.clone())
+        let latest = row
+            .measured
+            .as_ref()
+            .filter(|latest| latest.sample.quality == Quality::Good);
+        latest
+            .or(row.good.as_deref())
+            .map(|measured| measured.sample.clone())
     }
 
     /// Returns the latest stale sample of a tag, unless a good one has followed it.
     pub(super) fn last_stale(&self, id: u32) -> Option<MeasuredSample> {
-        self.tags.read().rows.get(id as usize)?.stale.as_deref().cloned()
+        self.tags
+            .read()
+            .rows
+            .get(id as usize)?
+            .stale
+            .as_deref()
+            .cloned()
     }
 
     /// Returns the latest samples of the tags with these ids, with their paths.
@@ -364,7 +503,8 @@ impl LatestSamples {
         Some(self.tags.read().rows.get(id as usize)?.path.clone())
     }
 
-    /// Creates a subscription. Every matching tag that has a sample is pending immediately, so the subscriber starts with a full snapshot.
+    /// Creates a subscription. Every matching tag that has a sample is pending immediately, so the
+    /// subscriber starts with a full snapshot.
     ///
     /// Each subscription adds work to every published sample, so clients get a [`Cursor`] instead.
     #[must_use]
@@ -396,7 +536,11 @@ mod tests {
     use labkeeper_model::{Timestamp, Value};
 
     fn sample(value: f64) -> Sample {
-        Sample { time: Timestamp(0), value: Some(Value::F64(value)), quality: Quality::Good }
+        Sample {
+            time: Timestamp(0),
+            value: Some(Value::F64(value)),
+            quality: Quality::Good,
+        }
     }
 
     fn path(text: &str) -> TagPath {
@@ -408,8 +552,20 @@ mod tests {
         let latest = LatestSamples::default();
         let tag = path("s/d/a");
         let id = latest.id(&tag);
-        for quality in [Quality::Good, Quality::Bad(BadReason::Timeout), Quality::Bad(BadReason::CommFailure)] {
-            latest.publish(id, NodeId(1), Sample { quality, ..sample(7.0) }, None);
+        for quality in [
+            Quality::Good,
+            Quality::Bad(BadReason::Timeout),
+            Quality::Bad(BadReason::CommFailure),
+        ] {
+            latest.publish(
+                id,
+                NodeId(1),
+                Sample {
+                    quality,
+                    ..sample(7.0)
+                },
+                None,
+            );
             assert_eq!(latest.last_good(&tag), Some(sample(7.0)), "{quality}");
         }
         latest.publish(id, NodeId(1), sample(8.0), None);
@@ -421,11 +577,28 @@ mod tests {
         let latest = LatestSamples::default();
         latest.set_remote_inputs(&[path("s/d/input")].into());
         let (input, other) = (latest.id(&path("s/d/input")), latest.id(&path("s/d/other")));
-        let (pending, mut relay) = (latest.subscribe(Filter::by_origin(NodeId(1))), latest.read_for_relay(None, Vec::new));
-        let publish = |id, n: usize| latest.publish(id, NodeId(1), Sample { time: Timestamp(n as i64), ..sample(n as f64) }, None);
+        let (pending, mut relay) = (
+            latest.subscribe(Filter::by_origin(NodeId(1))),
+            latest.read_for_relay(None, Vec::new),
+        );
+        let publish = |id, n: usize| {
+            latest.publish(
+                id,
+                NodeId(1),
+                Sample {
+                    time: Timestamp(n as i64),
+                    ..sample(n as f64)
+                },
+                None,
+            )
+        };
         let mut taken = || {
             relay = latest.read_for_relay(Some(relay.next_change), || pending.take());
-            relay.samples.iter().map(|(id, measured)| (*id, measured.sample.time.0)).collect::<Vec<_>>()
+            relay
+                .samples
+                .iter()
+                .map(|(id, measured)| (*id, measured.sample.time.0))
+                .collect::<Vec<_>>()
         };
         for n in 1..=3 {
             publish(input, n);
@@ -434,23 +607,42 @@ mod tests {
         assert_eq!(taken(), [(input, 1), (input, 2), (input, 3), (other, 3)]);
         (10..20 + CHANGES_MAX).for_each(|n| publish(input, n));
         let flood = taken();
-        assert_eq!((flood.len(), flood.last()), (CHANGES_MAX, Some(&(input, 19 + CHANGES_MAX as i64))), "bounded, and the latest is kept");
+        assert_eq!(
+            (flood.len(), flood.last()),
+            (CHANGES_MAX, Some(&(input, 19 + CHANGES_MAX as i64))),
+            "bounded, and the latest is kept"
+        );
         assert_eq!(relay.missed, [input]);
     }
 
     #[test]
     fn broken_sensor_invalidates_a_remote_input_but_a_missing_first_push_does_not() {
-        for (reason, is_invalidated) in [(BadReason::NoValue, true), (BadReason::NotYetRead, false)] {
+        for (reason, is_invalidated) in [(BadReason::NoValue, true), (BadReason::NotYetRead, false)]
+        {
             let (latest, tag) = (LatestSamples::default(), path("s/d/input"));
             latest.set_remote_inputs(&[tag.clone()].into());
-            let (start, id) = (latest.read_for_relay(None, Vec::new).next_change, latest.id(&tag));
+            let (start, id) = (
+                latest.read_for_relay(None, Vec::new).next_change,
+                latest.id(&tag),
+            );
             latest.publish(id, NodeId(1), sample(7.0), None);
-            latest.publish(id, NodeId(1), Sample { quality: Quality::Bad(reason), ..sample(7.0) }, None);
+            latest.publish(
+                id,
+                NodeId(1),
+                Sample {
+                    quality: Quality::Bad(reason),
+                    ..sample(7.0)
+                },
+                None,
+            );
             latest.mark_unreliable(id);
             assert_eq!(latest.last_good(&tag).is_none(), is_invalidated);
             latest.publish(id, NodeId(1), sample(8.0), None);
             let relayed = latest.read_for_relay(Some(start), || vec![id]).samples;
-            assert_eq!(relayed.iter().any(|(_, measured)| measured.is_unreliable), is_invalidated);
+            assert_eq!(
+                relayed.iter().any(|(_, measured)| measured.is_unreliable),
+                is_invalidated
+            );
         }
     }
 
@@ -464,7 +656,10 @@ mod tests {
         }
         latest.publish(b, NodeId(1), sample(7.0), None);
         let rows = latest.rows(&watcher.take());
-        assert_eq!(rows.iter().map(|r| r.2.sample.clone()).collect::<Vec<_>>(), [sample(999.0), sample(7.0)]);
+        assert_eq!(
+            rows.iter().map(|r| r.2.sample.clone()).collect::<Vec<_>>(),
+            [sample(999.0), sample(7.0)]
+        );
         assert_eq!(watcher.skipped(), 999);
         assert!(watcher.take().is_empty());
     }
@@ -475,26 +670,53 @@ mod tests {
         for (tag, origin) in [("cryo/d/t", 1), ("vacuum/d/p", 2), ("cryo/d/u", 2)] {
             latest.publish(latest.id(&path(tag)), NodeId(origin), sample(1.0), None);
         }
-        let names = |filter| latest.rows(&latest.subscribe(filter).take()).into_iter().map(|r| r.1.to_string()).collect::<Vec<_>>();
-        assert_eq!(names(Filter::by_selectors(vec![Selector::parse("cryo").expect("a selector")])), ["cryo/d/t", "cryo/d/u"]);
-        assert_eq!(names(Filter::by_origin(NodeId(2))), ["vacuum/d/p", "cryo/d/u"]);
+        let names = |filter| {
+            latest
+                .rows(&latest.subscribe(filter).take())
+                .into_iter()
+                .map(|r| r.1.to_string())
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(
+            names(Filter::by_selectors(vec![
+                Selector::parse("cryo").expect("a selector")
+            ])),
+            ["cryo/d/t", "cryo/d/u"]
+        );
+        assert_eq!(
+            names(Filter::by_origin(NodeId(2))),
+            ["vacuum/d/p", "cryo/d/u"]
+        );
     }
 
     #[test]
     fn a_cursor_reads_each_change_of_its_tags_once_and_counts_skipped_samples() {
         let latest = LatestSamples::default();
-        let publish = |tag: &str, value| latest.publish(latest.id(&path(tag)), NodeId(1), sample(value), None);
+        let publish = |tag: &str, value| {
+            latest.publish(latest.id(&path(tag)), NodeId(1), sample(value), None)
+        };
         (0..3 * ROWS_PER_LOCK).for_each(|n| publish(&format!("other/d/t{n}"), 0.0));
         publish("s/d/a", 1.0);
         publish("s/d/a", 2.0);
         let mut cursor = Cursor::new(vec![Selector::parse("s").expect("a selector")]);
         let mut read = || {
             let (changed, skipped) = cursor.read(&latest);
-            (changed.into_iter().map(|(_, measured)| measured.sample).collect::<Vec<_>>(), skipped)
+            (
+                changed
+                    .into_iter()
+                    .map(|(_, measured)| measured.sample)
+                    .collect::<Vec<_>>(),
+                skipped,
+            )
         };
         assert_eq!(read(), (vec![sample(2.0)], 0));
         assert_eq!(read(), (vec![], 0));
-        for (tag, value) in [("s/d/a", 3.0), ("s/d/a", 4.0), ("s/d/new", 5.0), ("other/d/t0", 6.0)] {
+        for (tag, value) in [
+            ("s/d/a", 3.0),
+            ("s/d/a", 4.0),
+            ("s/d/new", 5.0),
+            ("other/d/t0", 6.0),
+        ] {
             publish(tag, value);
         }
         assert_eq!(read(), (vec![sample(4.0), sample(5.0)], 1));

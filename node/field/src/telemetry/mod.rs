@@ -10,9 +10,10 @@
 //!            └──► recorder ◄──── history_sync, file_sync ◄── the other nodes' history
 //! ```
 //!
-//! Nothing here waits for a consumer (A8). Each subscription keeps only the latest entry per tag, and counts the samples that it skipped.
-//! Telemetry never goes through consensus. It must not depend on the `lease`, `segment` or `execute` modules, which
-//! `tests/tests/rules/architecture.rs` enforces.
+//! Nothing here waits for a consumer (A8). Each subscription keeps only the latest entry per tag,
+//! and counts the samples that it skipped. Telemetry never goes through consensus. It must not
+//! depend on the `lease`, `segment` or `execute` modules, which `tests/tests/rules/architecture.rs`
+//! enforces.
 
 pub mod alarm_feed;
 pub mod arrays;

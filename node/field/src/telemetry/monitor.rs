@@ -1,12 +1,16 @@
-//! Checks every reading against an interlock's requirement, so that a violation between two periodic evaluations is not lost.
+//! Checks every reading against an interlock's requirement, so that a violation between two
+//! periodic evaluations is not lost.
 //!
-//! The monitor has its own copy of the requirement's inputs, and is updated by the task that delivers a reading. There is no queue that
-//! could overflow, and the replicated state is not locked. The time is passed in.
+//! The monitor has its own copy of the requirement's inputs, and is updated by the task that
+//! delivers a reading. There is no queue that could overflow, and the replicated state is not
+//! locked. The time is passed in.
 //!
-//! The tags of one poll arrive one by one, and a half-updated set of values may never have existed at the device. Changes from one poll of
-//! one device are therefore evaluated together, either just before the next unrelated change or at the next flush.
+//! The tags of one poll arrive one by one, and a half-updated set of values may never have existed
+//! at the device. Changes from one poll of one device are therefore evaluated together, either just
+//! before the next unrelated change or at the next flush.
 //!
-//! The monitor of a computed tag has no requirement. It keeps each state of its inputs until the tag's bus takes it.
+//! The monitor of a computed tag has no requirement. It keeps each state of its inputs until the
+//! tag's bus takes it.
 
 use super::inputs::apply_max_age;
 use super::raw_readings::TagReadings;
@@ -19,15 +23,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// MQTT values that arrive within this time count as one message. The values of one message are microseconds apart, unless the thread is
-/// preempted for a time slice of some milliseconds.
+/// MQTT values that arrive within this time count as one message. The values of one message are
+/// microseconds apart, unless the thread is preempted for a time slice of some milliseconds.
 const SAME_MESSAGE_WINDOW: Duration = Duration::from_millis(10);
-/// The most states that wait for a computed tag. The bus takes them ten times a second, and a block of one second at 1 kHz fits.
+/// The most states that wait for a computed tag. The bus takes them ten times a second, and a block
+/// of one second at 1 kHz fits.
 const STATES_MAX: usize = 1_000;
 
-/// Returns the time within which the changes of a tag and of other tags of its device belong to one poll.
+/// Returns the time within which the changes of a tag and of other tags of its device belong to one
+/// poll.
 pub(crate) fn same_poll_window(device: &DeviceSpec, tag: &TagSpec) -> Duration {
-    if capabilities(device).has_separate_messages { SAME_MESSAGE_WINDOW } else { device.poll_interval(tag) / 2 }
+    if capabilities(device).has_separate_messages {
+        SAME_MESSAGE_WINDOW
+    } else {
+        device.poll_interval(tag) / 2
+    }
 }
 
 /// A way in which readings did not meet a requirement.
@@ -97,11 +107,23 @@ impl Monitor {
         Self::of_tags(tags, None, Duration::MAX, site)
     }
 
-    fn of_tags(tags: Vec<TagPath>, requirement: Option<Expression>, max_age: Duration, site: &SiteSpec) -> Arc<Self> {
+    fn of_tags(
+        tags: Vec<TagPath>,
+        requirement: Option<Expression>,
+        max_age: Duration,
+        site: &SiteSpec,
+    ) -> Arc<Self> {
         let slot = |path: TagPath| {
             let (device, tag) = site.tag(&path)?;
             let same_poll_window = same_poll_window(device, tag);
-            Some((path, Slot { readings: TagReadings::default(), unit: tag.unit.clone(), same_poll_window }))
+            Some((
+                path,
+                Slot {
+                    readings: TagReadings::default(),
+                    unit: tag.unit.clone(),
+                    same_poll_window,
+                },
+            ))
         };
         let inputs = tags.into_iter().filter_map(slot).collect();
         let state = Mutex::new(State {
@@ -119,10 +141,19 @@ impl Monitor {
     /// Returns one input for each tag.
     #[must_use]
     pub fn inputs(self: &Arc<Self>) -> Vec<MonitorInput> {
-        self.state.lock().inputs.keys().map(|tag| MonitorInput { monitor: Arc::downgrade(self), tag: Arc::new(tag.clone()) }).collect()
+        self.state
+            .lock()
+            .inputs
+            .keys()
+            .map(|tag| MonitorInput {
+                monitor: Arc::downgrade(self),
+                tag: Arc::new(tag.clone()),
+            })
+            .collect()
     }
 
-    /// Discards the results so far. They are meaningless while the inputs are being connected one by one.
+    /// Discards the results so far. They are meaningless while the inputs are being connected one
+    /// by one.
     pub fn reset(&self) {
         let mut state = self.state.lock();
         (state.was_true, state.violation) = (false, None);
@@ -134,12 +165,16 @@ impl Monitor {
         self.state.lock().evaluate(self.requirement.as_ref(), now);
     }
 
-    /// Returns the states since the last call, and whether some were dropped. A state is held back while its poll may be incomplete.
+    /// Returns the states since the last call, and whether some were dropped. A state is held back
+    /// while its poll may be incomplete.
     #[must_use]
     pub fn take_states(&self, now: Moment) -> (Vec<InputState>, bool) {
         let mut state = self.state.lock();
         let is_incomplete = state.unevaluated.first().is_some_and(|(changed, _)| {
-            let mut others = state.inputs.iter().filter(|(tag, _)| **tag != **changed && tag.device() == changed.device());
+            let mut others = state
+                .inputs
+                .iter()
+                .filter(|(tag, _)| **tag != **changed && tag.device() == changed.device());
             others.any(|(_, slot)| now.saturating_since(state.changed_at) < slot.same_poll_window)
         });
         if !is_incomplete {
@@ -173,25 +208,40 @@ impl MonitorInput {
         self.update(now, |readings| readings.put(sample, at));
     }
 
-    /// Invalidates the last good reading, because the device itself reports that it has no valid value.
+    /// Invalidates the last good reading, because the device itself reports that it has no valid
+    /// value.
     pub fn invalidate_last_good(&self, now: Moment) {
         self.update(now, TagReadings::invalidate_last_good);
     }
 
     fn update(&self, now: Moment, change: impl FnOnce(&mut TagReadings)) {
-        let Some(monitor) = self.monitor.upgrade() else { return };
+        let Some(monitor) = self.monitor.upgrade() else {
+            return;
+        };
         let mut state = monitor.state.lock();
-        let Some(slot) = state.inputs.get(self.tag()) else { return };
+        let Some(slot) = state.inputs.get(self.tag()) else {
+            return;
+        };
         let mut readings = slot.readings.clone();
         change(&mut readings);
         let effective = |readings: &TagReadings| {
-            readings.last_good().or(readings.last.as_ref()).map(|reading| (reading.sample.value.clone(), reading.sample.quality))
+            readings
+                .last_good()
+                .or(readings.last.as_ref())
+                .map(|reading| (reading.sample.value.clone(), reading.sample.quality))
         };
         if effective(&readings) != effective(&slot.readings) {
-            let time = readings.last.as_ref().map_or(Timestamp(0), |reading| reading.sample.time);
+            let time = readings
+                .last
+                .as_ref()
+                .map_or(Timestamp(0), |reading| reading.sample.time);
             let is_same_poll = |(other, other_time): &(Arc<TagPath>, Timestamp)| {
-                let time_difference = time.saturating_since(*other_time).max(other_time.saturating_since(time));
-                *other != self.tag && other.device() == self.tag.device() && time_difference < slot.same_poll_window
+                let time_difference = time
+                    .saturating_since(*other_time)
+                    .max(other_time.saturating_since(time));
+                *other != self.tag
+                    && other.device() == self.tag.device()
+                    && time_difference < slot.same_poll_window
             };
             if !state.unevaluated.iter().all(is_same_poll) {
                 state.evaluate(monitor.requirement.as_ref(), now);
@@ -215,15 +265,24 @@ impl State {
             let (states, has_dropped) = &mut self.kept;
             *has_dropped |= states.len() >= STATES_MAX;
             states.truncate(STATES_MAX - 1);
-            let readings = self.inputs.values().map(|slot| slot.readings.clone()).collect();
-            return states.push(InputState { changed_at: self.changed_at, readings });
+            let readings = self
+                .inputs
+                .values()
+                .map(|slot| slot.readings.clone())
+                .collect();
+            return states.push(InputState {
+                changed_at: self.changed_at,
+                readings,
+            });
         };
         let evaluated = requirement.eval(&InputsAt { state: self, now });
         let is_satisfied = evaluated.as_bool();
         let violation = match is_satisfied {
             Some(false) => Some(Violation::False),
             // Inputs that have not been read yet are not a violation.
-            None if self.was_true => Some(Violation::Undecidable(evaluated.reason.unwrap_or_default())),
+            None if self.was_true => {
+                Some(Violation::Undecidable(evaluated.reason.unwrap_or_default()))
+            }
             Some(true) | None => None,
         };
         self.was_true = is_satisfied == Some(true);
@@ -239,11 +298,32 @@ struct InputsAt<'a> {
 impl Inputs for InputsAt<'_> {
     fn input(&self, tag: &TagPath) -> Option<Input> {
         let Slot { readings, unit, .. } = self.state.inputs.get(tag)?;
-        let (value, quality, age) = readings.last.as_ref().map_or((None, Quality::Bad(BadReason::NotYetRead), Duration::MAX), |reading| {
-            (reading.sample.value.clone(), reading.sample.quality, self.now.saturating_since(reading.at))
+        let (value, quality, age) = readings.last.as_ref().map_or(
+            (None, Quality::Bad(BadReason::NotYetRead), Duration::MAX),
+            |reading| {
+                (
+                    reading.sample.value.clone(),
+                    reading.sample.quality,
+                    self.now.saturating_since(reading.at),
+                )
+            },
+        );
+        let good = readings.last_good().map(|good| {
+            (
+                good.sample.value.clone(),
+                self.now.saturating_since(good.at),
+            )
         });
-        let good = readings.last_good().map(|good| (good.sample.value.clone(), self.now.saturating_since(good.at)));
-        Some(apply_max_age(Input { value, unit: unit.clone(), quality, age }, good, self.state.max_age))
+        Some(apply_max_age(
+            Input {
+                value,
+                unit: unit.clone(),
+                quality,
+                age,
+            },
+            good,
+            self.state.max_age,
+        ))
     }
 }
 
@@ -255,8 +335,16 @@ mod tests {
     fn site() -> SiteSpec {
         let name = |text: &str| Name::new(text).expect("a name");
         let tags = ["a", "b"].map(|tag| (name(tag), TagSpec::default())).into();
-        let device = DeviceSpec { segment: name("s"), poll: Duration::from_millis(20), tags, ..DeviceSpec::default() };
-        SiteSpec { devices: [(name("d"), device)].into(), ..SiteSpec::default() }
+        let device = DeviceSpec {
+            segment: name("s"),
+            poll: Duration::from_millis(20),
+            tags,
+            ..DeviceSpec::default()
+        };
+        SiteSpec {
+            devices: [(name("d"), device)].into(),
+            ..SiteSpec::default()
+        }
     }
 
     #[test]
@@ -264,32 +352,61 @@ mod tests {
         let site = site();
         let monitor = Monitor::keeping_states(site.tags().map(|(path, ..)| path).collect(), &site);
         let poll = |value: usize| {
-            let sample = Sample { time: Timestamp(0), value: Some(Value::U64(value as u64)), quality: Quality::Good };
-            monitor.inputs().iter().for_each(|input| input.put(&sample, Moment(0), Moment(0)));
+            let sample = Sample {
+                time: Timestamp(0),
+                value: Some(Value::U64(value as u64)),
+                quality: Quality::Good,
+            };
+            monitor
+                .inputs()
+                .iter()
+                .for_each(|input| input.put(&sample, Moment(0), Moment(0)));
         };
         let take = |ms: u64| {
             let (states, has_dropped) = monitor.take_states(Moment(ms * 1_000_000));
             let readings = states.into_iter().flat_map(|state| state.readings);
-            (readings.filter_map(|tag| tag.last?.sample.value?.as_f64()).collect::<Vec<_>>(), has_dropped)
+            (
+                readings
+                    .filter_map(|tag| tag.last?.sample.value?.as_f64())
+                    .collect::<Vec<_>>(),
+                has_dropped,
+            )
         };
         (1..=2).for_each(poll);
-        assert_eq!([take(9), take(10)], [(vec![1.0, 1.0], false), (vec![2.0, 2.0], false)]);
+        assert_eq!(
+            [take(9), take(10)],
+            [(vec![1.0, 1.0], false), (vec![2.0, 2.0], false)]
+        );
         (0..=STATES_MAX).for_each(poll);
         let (values, has_dropped) = take(10);
-        assert_eq!((values.last(), has_dropped), (Some(&(STATES_MAX as f64)), true));
+        assert_eq!(
+            (values.last(), has_dropped),
+            (Some(&(STATES_MAX as f64)), true)
+        );
     }
 
-    /// Delivers readings of the tags `a` (0) and `b` (1) of a device that is polled every 20 ms, and returns the first violation. Each
-    /// reading is a time in ms, a tag and a value.
-    fn violation(require: &str, readings: &[(u32, usize, Result<u64, BadReason>)]) -> Option<Violation> {
+    /// Delivers readings of the tags `a` (0) and `b` (1) of a device that is polled every 20 ms,
+    /// and returns the first violation. Each reading is a time in ms, a tag and a value.
+    fn violation(
+        require: &str,
+        readings: &[(u32, usize, Result<u64, BadReason>)],
+    ) -> Option<Violation> {
         let site = site();
-        let monitor = Monitor::new(Expression::condition(require, &site).expect("a condition"), Duration::from_secs(5), &site);
+        let monitor = Monitor::new(
+            Expression::condition(require, &site).expect("a condition"),
+            Duration::from_secs(5),
+            &site,
+        );
         let inputs = monitor.inputs();
         let now = Moment(0);
         for (ms, tag, reading) in readings {
             let quality = reading.map_or_else(Quality::Bad, |_| Quality::Good);
             inputs[*tag].put(
-                &Sample { time: Timestamp::from_millis((*ms).into()), value: reading.ok().map(Value::U64), quality },
+                &Sample {
+                    time: Timestamp::from_millis((*ms).into()),
+                    value: reading.ok().map(Value::U64),
+                    quality,
+                },
                 now,
                 now,
             );
@@ -303,23 +420,65 @@ mod tests {
 
     #[test]
     fn single_violating_reading_is_detected_even_if_replaced_immediately() {
-        assert_eq!(violation("s/d/a < 100", &[(0, 0, Ok(5)), (0, 0, Ok(500)), (0, 0, Ok(5))]), Some(Violation::False));
-        assert_eq!(violation("s/d/a < 100", &[(0, 0, Ok(5)), (0, 0, Ok(99)), (0, 0, Ok(5))]), None);
+        assert_eq!(
+            violation(
+                "s/d/a < 100",
+                &[(0, 0, Ok(5)), (0, 0, Ok(500)), (0, 0, Ok(5))]
+            ),
+            Some(Violation::False)
+        );
+        assert_eq!(
+            violation(
+                "s/d/a < 100",
+                &[(0, 0, Ok(5)), (0, 0, Ok(99)), (0, 0, Ok(5))]
+            ),
+            None
+        );
     }
 
     #[test]
     fn the_readings_of_one_poll_are_evaluated_together() {
         let either = "s/d/a == 1 or s/d/b == 1";
-        assert_eq!(violation(either, &[(0, 0, Ok(1)), (1, 1, Ok(0)), (20, 0, Ok(0)), (21, 1, Ok(1))]), None);
-        let neither_for_one_poll = [(0, 0, Ok(0)), (1, 1, Ok(1)), (20, 0, Ok(0)), (21, 1, Ok(0)), (40, 0, Ok(1)), (41, 1, Ok(0))];
-        assert_eq!(violation(either, &neither_for_one_poll), Some(Violation::False));
+        assert_eq!(
+            violation(
+                either,
+                &[(0, 0, Ok(1)), (1, 1, Ok(0)), (20, 0, Ok(0)), (21, 1, Ok(1))]
+            ),
+            None
+        );
+        let neither_for_one_poll = [
+            (0, 0, Ok(0)),
+            (1, 1, Ok(1)),
+            (20, 0, Ok(0)),
+            (21, 1, Ok(0)),
+            (40, 0, Ok(1)),
+            (41, 1, Ok(0)),
+        ];
+        assert_eq!(
+            violation(either, &neither_for_one_poll),
+            Some(Violation::False)
+        );
     }
 
     #[test]
     fn broken_sensor_is_a_violation_but_a_timeout_or_no_first_reading_is_not() {
-        let between = |reason| violation("s/d/a < 100", &[(0, 0, Ok(5)), (20, 0, Err(reason)), (40, 0, Ok(5))]);
-        assert!(matches!(between(BadReason::NoValue), Some(Violation::Undecidable(_))));
+        let between = |reason| {
+            violation(
+                "s/d/a < 100",
+                &[(0, 0, Ok(5)), (20, 0, Err(reason)), (40, 0, Ok(5))],
+            )
+        };
+        assert!(matches!(
+            between(BadReason::NoValue),
+            Some(Violation::Undecidable(_))
+        ));
         assert_eq!(between(BadReason::Timeout), None);
-        assert_eq!(violation("s/d/a < 100", &[(0, 0, Err(BadReason::NoValue)), (20, 0, Ok(5))]), None);
+        assert_eq!(
+            violation(
+                "s/d/a < 100",
+                &[(0, 0, Err(BadReason::NoValue)), (20, 0, Ok(5))]
+            ),
+            None
+        );
     }
 }

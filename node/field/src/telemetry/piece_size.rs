@@ -1,7 +1,8 @@
-//! Adapts the size of history transfers to a link's bandwidth, so that they do not delay Raft heartbeats (A19).
+//! Adapts the size of history transfers to a link's bandwidth, so that they do not delay Raft
+//! heartbeats (A19).
 //!
-//! The link's round trip is not part of a piece's transfer time. It is measured while this node's transfers pause together, because a
-//! queue that they have built must not count as distance.
+//! The link's round trip is not part of a piece's transfer time. It is measured while this node's
+//! transfers pause together, because a queue that they have built must not count as distance.
 
 use labkeeper_host::clock;
 use labkeeper_proto::v1;
@@ -14,12 +15,15 @@ use tonic::transport::Channel;
 const PIECE_BYTES_MIN: u32 = 8 * 1024;
 /// The maximum piece size. With the pause of 50 ms between the pieces of a file, that is 20 MB/s.
 const PIECE_BYTES_MAX: u32 = 1024 * 1024;
-/// If a piece takes longer than this, the size is halved. If it takes less than a quarter of this, the size may double. Heartbeats are sent
-/// every 60 ms, and 200 ms without one triggers an election.
+/// If a piece takes longer than this, the size is halved. If it takes less than a quarter of this,
+/// the size may double. Heartbeats are sent every 60 ms, and 200 ms without one triggers an
+/// election.
 const PIECE_TIME_MAX: Duration = Duration::from_millis(60);
-/// The round trip is measured at most once in each such period of the boot clock. That costs a distant node 3 % of its transfer time.
+/// The round trip is measured at most once in each such period of the boot clock. That costs a
+/// distant node 3 % of its transfer time.
 const PERIOD_NS: u64 = 10_000_000_000;
-/// The pause at the start of a period, and the longest round trip that counts. A longer queue would already cause elections.
+/// The pause at the start of a period, and the longest round trip that counts. A longer queue would
+/// already cause elections.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The size of the pieces that are requested from one node.
@@ -34,16 +38,26 @@ pub(super) struct PieceSize {
 
 impl Default for PieceSize {
     fn default() -> Self {
-        Self { bytes: PIECE_BYTES_MIN, round_trip: Duration::ZERO, measured_in: None, may_be_distant: false }
+        Self {
+            bytes: PIECE_BYTES_MIN,
+            round_trip: Duration::ZERO,
+            measured_in: None,
+            may_be_distant: false,
+        }
     }
 }
 
 impl PieceSize {
     /// Adapts the size to the last piece, which arrived `took` after its request.
     pub(super) fn adapt(&mut self, received_bytes: usize, took: Duration) {
-        self.may_be_distant = received_bytes >= self.bytes as usize / 2 && took >= PIECE_TIME_MAX / 4;
+        self.may_be_distant =
+            received_bytes >= self.bytes as usize / 2 && took >= PIECE_TIME_MAX / 4;
         self.round_trip = self.round_trip.min(took);
-        self.bytes = next_piece_size(self.bytes, received_bytes, took.saturating_sub(self.round_trip));
+        self.bytes = next_piece_size(
+            self.bytes,
+            received_bytes,
+            took.saturating_sub(self.round_trip),
+        );
     }
 
     /// Measures the round trip if it matters and is outdated. The faster of two requests counts.
@@ -55,13 +69,19 @@ impl PieceSize {
         }
         sleep(PAUSE.saturating_sub(Duration::from_nanos(now_ns % PERIOD_NS))).await;
         let times = [ping(client).await, ping(client).await];
-        (self.round_trip, self.measured_in) = (times.into_iter().flatten().min().unwrap_or_default(), period);
+        (self.round_trip, self.measured_in) = (
+            times.into_iter().flatten().min().unwrap_or_default(),
+            period,
+        );
     }
 }
 
 async fn ping(client: &mut PeerServiceClient<Channel>) -> Option<Duration> {
     let sent_at = Instant::now();
-    timeout(PAUSE, client.get_node_state(v1::GetNodeStateRequest {})).await.ok()?.ok()?;
+    timeout(PAUSE, client.get_node_state(v1::GetNodeStateRequest {}))
+        .await
+        .ok()?
+        .ok()?;
     Some(sent_at.elapsed())
 }
 
@@ -85,9 +105,16 @@ mod tests {
         // 1 Gbit/s, then 10 Mbit/s.
         for (bytes_per_ms, expected) in [(125_000, PIECE_BYTES_MAX), (1_250, 65_536)] {
             for _ in 0..20 {
-                bytes = next_piece_size(bytes, bytes as usize, Duration::from_millis(u64::from(bytes) / bytes_per_ms));
+                bytes = next_piece_size(
+                    bytes,
+                    bytes as usize,
+                    Duration::from_millis(u64::from(bytes) / bytes_per_ms),
+                );
             }
-            assert!(bytes <= expected && bytes >= expected / 2, "{bytes} at {bytes_per_ms} bytes/ms");
+            assert!(
+                bytes <= expected && bytes >= expected / 2,
+                "{bytes} at {bytes_per_ms} bytes/ms"
+            );
         }
         assert_eq!(
             next_piece_size(PIECE_BYTES_MIN, 100, Duration::ZERO),
@@ -101,10 +128,16 @@ mod tests {
         let round_trip = Duration::from_millis(50);
         // 1 Gbit/s, and 2 Mbit/s.
         for (bytes_per_ms, expected) in [(125_000, PIECE_BYTES_MAX), (250, PIECE_BYTES_MIN)] {
-            let mut size = PieceSize { round_trip, ..PieceSize::default() };
+            let mut size = PieceSize {
+                round_trip,
+                ..PieceSize::default()
+            };
             for _ in 0..20 {
                 let bytes = size.bytes;
-                size.adapt(bytes as usize, round_trip + Duration::from_millis(u64::from(bytes) / bytes_per_ms));
+                size.adapt(
+                    bytes as usize,
+                    round_trip + Duration::from_millis(u64::from(bytes) / bytes_per_ms),
+                );
             }
             assert_eq!(size.bytes, expected);
         }

@@ -1,6 +1,8 @@
-//! The latest readings of one segment's buses before any deadband, for decisions that depend on a reading and its age.
+//! The latest readings of one segment's buses before any deadband, for decisions that depend on a
+//! reading and its age.
 //!
-//! The table of latest samples, which users see, may not update an unchanged value for a second. This table is updated by every poll.
+//! The table of latest samples, which users see, may not update an unchanged value for a second.
+//! This table is updated by every poll.
 
 use super::monitor::MonitorInput;
 use labkeeper_model::site::SiteSpec;
@@ -10,7 +12,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A reading with its arrival time on the boot clock, so that its age does not jump when the wall clock is set.
+/// A reading with its arrival time on the boot clock, so that its age does not jump when the wall
+/// clock is set.
 #[derive(Clone, Debug)]
 pub struct TimedReading {
     pub sample: Sample,
@@ -25,7 +28,8 @@ pub struct TimedReading {
 pub struct TagReadings {
     /// The latest reading, of any quality.
     pub last: Option<TimedReading>,
-    /// The latest good reading, if the latest reading is not good. It is boxed because most tags have none.
+    /// The latest good reading, if the latest reading is not good. It is boxed because most tags
+    /// have none.
     good: Option<Box<TimedReading>>,
     /// The `input_age` of the next reading.
     input_age: Duration,
@@ -34,7 +38,11 @@ pub struct TagReadings {
 impl TagReadings {
     /// Stores a reading with its arrival time.
     pub fn put(&mut self, sample: &Sample, at: Moment) {
-        let previous = self.last.replace(TimedReading { sample: sample.clone(), at, input_age: self.input_age });
+        let previous = self.last.replace(TimedReading {
+            sample: sample.clone(),
+            at,
+            input_age: self.input_age,
+        });
         if sample.quality == Quality::Good {
             self.good = None;
         } else if previous.as_ref().is_some_and(TimedReading::is_good) {
@@ -47,21 +55,26 @@ impl TagReadings {
         self.input_age = input_age;
     }
 
-    /// Discards the last good reading. Called when the device itself reports that it has no valid value.
+    /// Discards the last good reading. Called when the device itself reports that it has no valid
+    /// value.
     pub fn invalidate_last_good(&mut self) {
         self.good = None;
     }
 
-    /// Returns the latest good reading. Later lost or "busy" responses do not invalidate it, because they carry no information about the
-    /// value.
+    /// Returns the latest good reading. Later lost or "busy" responses do not invalidate it,
+    /// because they carry no information about the value.
     #[must_use]
     pub fn last_good(&self) -> Option<&TimedReading> {
-        self.last.as_ref().filter(|last| last.is_good()).or(self.good.as_deref())
+        self.last
+            .as_ref()
+            .filter(|last| last.is_good())
+            .or(self.good.as_deref())
     }
 }
 
 impl TimedReading {
-    /// Returns the time since the reading was taken. A computed value is as old as its oldest input.
+    /// Returns the time since the reading was taken. A computed value is as old as its oldest
+    /// input.
     #[must_use]
     pub const fn age(&self, now: Moment) -> Duration {
         now.saturating_since(self.at).saturating_add(self.input_age)
@@ -85,7 +98,13 @@ pub struct MonitoredReadings {
 impl MonitoredReadings {
     /// Adds a monitor, and gives it the current readings.
     pub fn connect(&mut self, monitor: MonitorInput, now: Moment) {
-        for reading in self.readings.good.as_deref().into_iter().chain(&self.readings.last) {
+        for reading in self
+            .readings
+            .good
+            .as_deref()
+            .into_iter()
+            .chain(&self.readings.last)
+        {
             monitor.put(&reading.sample, reading.at, now);
         }
         self.monitors.retain(MonitorInput::is_open);
@@ -103,20 +122,30 @@ impl RawReadings {
     /// Creates a table for the readable tags of a segment.
     #[must_use]
     pub fn new<'t>(tags: impl Iterator<Item = &'t TagPath>) -> Self {
-        Self { tags: RwLock::new(tags.map(|path| (path.clone(), SharedReadings::default())).collect()) }
+        Self {
+            tags: RwLock::new(
+                tags.map(|path| (path.clone(), SharedReadings::default()))
+                    .collect(),
+            ),
+        }
     }
 
-    /// Changes to the tags of a new configuration. A remaining tag keeps its entry, and also its readings if they are still valid.
+    /// Changes to the tags of a new configuration. A remaining tag keeps its entry, and also its
+    /// readings if they are still valid.
     pub fn reconfigure(&self, site: &SiteSpec, segment: &str, is_valid: impl Fn(&TagPath) -> bool) {
         let mut tags = vec![];
-        for (path, ..) in site.tags().filter(|(path, _, tag)| path.segment() == segment && tag.access.is_readable()) {
+        for (path, ..) in site
+            .tags()
+            .filter(|(path, _, tag)| path.segment() == segment && tag.access.is_readable())
+        {
             let shared = self.tag(&path).unwrap_or_default();
             if !is_valid(&path) {
                 shared.lock().readings = TagReadings::default();
             }
             tags.push((path, shared));
         }
-        // A map that is built at once fills its nodes. Inserting in order would leave them half empty.
+        // A map that is built at once fills its nodes. Inserting in order would leave them half
+        // empty.
         let tags = tags.into_iter().collect();
         *self.tags.write() = tags;
     }
@@ -126,7 +155,8 @@ impl RawReadings {
         self.tags.read().keys().cloned().collect()
     }
 
-    /// Returns the readings of a tag, or `None` if the tag is in another segment or is not readable.
+    /// Returns the readings of a tag, or `None` if the tag is in another segment or is not
+    /// readable.
     #[must_use]
     pub fn tag(&self, path: &TagPath) -> Option<SharedReadings> {
         self.tags.read().get(path).cloned()
@@ -139,19 +169,31 @@ mod tests {
     use labkeeper_model::{BadReason, Timestamp, Value};
 
     fn sample(value: i64, quality: Quality) -> Sample {
-        Sample { time: Timestamp(0), value: Some(Value::I64(value)), quality }
+        Sample {
+            time: Timestamp(0),
+            value: Some(Value::I64(value)),
+            quality,
+        }
     }
 
     #[test]
     fn last_good_reading_survives_lost_responses_until_invalidated() {
         let mut readings = TagReadings::default();
-        let good = |readings: &TagReadings| readings.last_good().map(|reading| (reading.sample.value.clone(), reading.at));
+        let good = |readings: &TagReadings| {
+            readings
+                .last_good()
+                .map(|reading| (reading.sample.value.clone(), reading.at))
+        };
         readings.put(&sample(1, Quality::Bad(BadReason::NotYetRead)), Moment(1));
         assert_eq!(good(&readings), None);
         readings.put(&sample(7, Quality::Good), Moment(2));
         for (at, reason) in [(3, BadReason::Timeout), (4, BadReason::DeviceError)] {
             readings.put(&sample(7, Quality::Bad(reason)), Moment(at));
-            assert_eq!(good(&readings), Some((Some(Value::I64(7)), Moment(2))), "{reason:?}");
+            assert_eq!(
+                good(&readings),
+                Some((Some(Value::I64(7)), Moment(2))),
+                "{reason:?}"
+            );
         }
         readings.invalidate_last_good();
         assert_eq!(good(&readings), None);

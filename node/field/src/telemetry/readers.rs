@@ -1,4 +1,5 @@
-//! Finds the tags that the interlocks, alarms and computed tags of a site configuration read. Does no I/O.
+//! Finds the tags that the interlocks, alarms and computed tags of a site configuration read. Does
+//! no I/O.
 
 use crate::computed::inputs_of;
 use labkeeper_expression::Expression;
@@ -11,10 +12,17 @@ type SegmentInput<'s> = (&'s str, TagPath);
 
 /// Returns the tags that are read by an interlock, an alarm or a computed tag of another segment.
 pub(super) fn remote_inputs(site: &SiteSpec) -> BTreeSet<TagPath> {
-    let of_computed = site
-        .computed_tags()
-        .flat_map(|(path, device, _)| inputs_of(site, &path).into_iter().map(move |input| (device.segment.as_str(), input)));
-    condition_inputs(site).into_iter().chain(of_computed).filter(|(reader, tag)| tag.segment() != *reader).map(|(_, tag)| tag).collect()
+    let of_computed = site.computed_tags().flat_map(|(path, device, _)| {
+        inputs_of(site, &path)
+            .into_iter()
+            .map(move |input| (device.segment.as_str(), input))
+    });
+    condition_inputs(site)
+        .into_iter()
+        .chain(of_computed)
+        .filter(|(reader, tag)| tag.segment() != *reader)
+        .map(|(_, tag)| tag)
+        .collect()
 }
 
 /// Returns the tags on which an interlock or an alarm depends, directly or through computed tags.
@@ -24,7 +32,11 @@ pub(crate) fn evaluated_inputs(site: &SiteSpec) -> BTreeSet<SegmentInput<'_>> {
         if let Some((device, _)) = site.tag(&tag)
             && found.insert((reader, tag.clone()))
         {
-            open.extend(inputs_of(site, &tag).into_iter().map(|input| (device.segment.as_str(), input)));
+            open.extend(
+                inputs_of(site, &tag)
+                    .into_iter()
+                    .map(|input| (device.segment.as_str(), input)),
+            );
         }
     }
     found
@@ -33,14 +45,33 @@ pub(crate) fn evaluated_inputs(site: &SiteSpec) -> BTreeSet<SegmentInput<'_>> {
 fn condition_inputs(site: &SiteSpec) -> Vec<SegmentInput<'_>> {
     let mut inputs = vec![];
     for interlock in site.interlocks.values() {
-        if let (Some(guarded), Ok(requirement)) = (interlock.tags.first(), Expression::condition(&interlock.require, site)) {
-            inputs.extend(requirement.tags().into_iter().map(|input| (guarded.segment(), input)));
+        if let (Some(guarded), Ok(requirement)) = (
+            interlock.tags.first(),
+            Expression::condition(&interlock.require, site),
+        ) {
+            inputs.extend(
+                requirement
+                    .tags()
+                    .into_iter()
+                    .map(|input| (guarded.segment(), input)),
+            );
         }
     }
     for (name, device) in &site.devices {
-        for (tag, spec) in device.tags.iter().filter(|(_, spec)| !spec.alarms.is_empty()) {
-            let others = spec.alarms.iter().flat_map(|alarm| labkeeper_detect::other_inputs(alarm, site));
-            inputs.extend(others.chain([TagPath::new(&device.segment, name, tag)]).map(|input| (device.segment.as_str(), input)));
+        for (tag, spec) in device
+            .tags
+            .iter()
+            .filter(|(_, spec)| !spec.alarms.is_empty())
+        {
+            let others = spec
+                .alarms
+                .iter()
+                .flat_map(|alarm| labkeeper_detect::other_inputs(alarm, site));
+            inputs.extend(
+                others
+                    .chain([TagPath::new(&device.segment, name, tag)])
+                    .map(|input| (device.segment.as_str(), input)),
+            );
         }
     }
     inputs

@@ -1,5 +1,5 @@
-//! Derives the quality of a tag's latest sample from the segment's owner, the node that measured the sample, the owner's reachability and
-//! the sample's age. This module does no I/O.
+//! Derives the quality of a tag's latest sample from the segment's owner, the node that measured
+//! the sample, the owner's reachability and the sample's age. This module does no I/O.
 //!
 //! An old value is never shown as live, and a value without an owner is never shown as good.
 
@@ -24,8 +24,8 @@ pub struct QualityContext {
     pub now: Timestamp,
 }
 
-/// Returns the age beyond which a good value is stale: three poll intervals, but at least 2 s, which is twice the deadband's longest report
-/// interval.
+/// Returns the age beyond which a good value is stale: three poll intervals, but at least 2 s,
+/// which is twice the deadband's longest report interval.
 #[must_use]
 pub fn stale_after(poll: Duration) -> Duration {
     (poll * 3).max(Duration::from_secs(2))
@@ -36,13 +36,19 @@ pub fn stale_after(poll: Duration) -> Duration {
 pub fn effective_sample(measured: Option<MeasuredSample>, context: QualityContext) -> Sample {
     let quality = effective_quality(measured.as_ref(), context);
     let (time, value) = measured.map_or((context.now, None), |m| (m.sample.time, m.sample.value));
-    Sample { time, value, quality }
+    Sample {
+        time,
+        value,
+        quality,
+    }
 }
 
 /// Returns the effective quality of a sample.
 #[must_use]
 pub fn effective_quality(measured: Option<&MeasuredSample>, context: QualityContext) -> Quality {
-    let Some(owner) = context.owner else { return Quality::Bad(BadReason::NotOwned) };
+    let Some(owner) = context.owner else {
+        return Quality::Bad(BadReason::NotOwned);
+    };
     if !context.owner_is_reachable {
         return Quality::Bad(BadReason::OwnerUnreachable);
     }
@@ -52,14 +58,19 @@ pub fn effective_quality(measured: Option<&MeasuredSample>, context: QualityCont
     match measured {
         Some(MeasuredSample { origin, sample, .. }) if *origin == owner => {
             let is_old = context.now.saturating_since(sample.time) > stale_after(context.poll);
-            if sample.quality == Quality::Good && is_old { Quality::Uncertain(UncertainReason::Stale) } else { sample.quality }
+            if sample.quality == Quality::Good && is_old {
+                Quality::Uncertain(UncertainReason::Stale)
+            } else {
+                sample.quality
+            }
         }
         _ => Quality::Bad(BadReason::NotYetRead),
     }
 }
 
-/// Returns the message from the device or its driver that explains the quality `shown`. It is empty if `shown` is not the measured quality,
-/// because a device's last message does not explain an unreachable owner.
+/// Returns the message from the device or its driver that explains the quality `shown`. It is empty
+/// if `shown` is not the measured quality, because a device's last message does not explain an
+/// unreachable owner.
 #[must_use]
 pub fn quality_message(measured: Option<&MeasuredSample>, shown: Quality) -> &str {
     measured
@@ -86,23 +97,40 @@ impl Readings<'_> {
     pub fn sample(&self, path: &TagPath, device: &DeviceSpec) -> Sample {
         effective_sample(
             self.latest.get(path),
-            self.quality_context(path, device.tags.get(path.tag()).map_or(device.poll, |tag| device.poll_interval(tag))),
+            self.quality_context(
+                path,
+                device
+                    .tags
+                    .get(path.tag())
+                    .map_or(device.poll, |tag| device.poll_interval(tag)),
+            ),
         )
     }
 
     /// Returns the message that explains the quality `shown`. See [`quality_message`].
     #[must_use]
     pub fn quality_message(&self, path: &TagPath, shown: Quality) -> String {
-        if shown == Quality::Good { String::new() } else { quality_message(self.latest.get(path).as_ref(), shown).to_owned() }
+        if shown == Quality::Good {
+            String::new()
+        } else {
+            quality_message(self.latest.get(path).as_ref(), shown).to_owned()
+        }
     }
 
-    /// Returns the quality context of a tag. It is the same for all tags of one device that have the same poll interval.
+    /// Returns the quality context of a tag. It is the same for all tags of one device that have
+    /// the same poll interval.
     #[must_use]
     pub fn quality_context(&self, path: &TagPath, poll: Duration) -> QualityContext {
         let owner = self.machine.ownership(path.segment()).owner;
         let owner_is_reachable = owner.is_some_and(|id| (self.is_reachable)(id));
         let is_quarantined = self.machine.quarantine(path.device()).is_some();
-        QualityContext { owner, owner_is_reachable, is_quarantined, poll, now: self.now }
+        QualityContext {
+            owner,
+            owner_is_reachable,
+            is_quarantined,
+            poll,
+            now: self.now,
+        }
     }
 }
 
@@ -114,43 +142,100 @@ mod tests {
     const NOW: Timestamp = Timestamp::from_millis(100_000);
 
     fn context(owner: Option<NodeId>, owner_is_reachable: bool) -> QualityContext {
-        QualityContext { owner, owner_is_reachable, is_quarantined: false, poll: Duration::from_millis(100), now: NOW }
+        QualityContext {
+            owner,
+            owner_is_reachable,
+            is_quarantined: false,
+            poll: Duration::from_millis(100),
+            now: NOW,
+        }
     }
 
     fn measured(age_ms: i64) -> Option<MeasuredSample> {
-        let sample = Sample { time: Timestamp::from_millis(100_000 - age_ms), value: Some(Value::I64(7)), quality: Quality::Good };
-        Some(MeasuredSample { origin: NodeId(1), sample, quality_message: None, is_unreliable: false })
+        let sample = Sample {
+            time: Timestamp::from_millis(100_000 - age_ms),
+            value: Some(Value::I64(7)),
+            quality: Quality::Good,
+        };
+        Some(MeasuredSample {
+            origin: NodeId(1),
+            sample,
+            quality_message: None,
+            is_unreliable: false,
+        })
     }
 
     #[test]
     fn only_the_owners_fresh_sample_is_good() {
-        assert_eq!(effective_sample(measured(10), context(Some(NodeId(1)), true)).quality, Quality::Good);
-        assert_eq!(effective_sample(measured(2_001), context(Some(NodeId(1)), true)).quality, Quality::Uncertain(UncertainReason::Stale));
-        assert_eq!(effective_sample(measured(10), context(Some(NodeId(2)), true)).quality, Quality::Bad(BadReason::NotYetRead));
-        assert_eq!(effective_sample(measured(10), context(Some(NodeId(1)), false)).quality, Quality::Bad(BadReason::OwnerUnreachable));
-        assert_eq!(effective_sample(measured(10), context(None, false)).quality, Quality::Bad(BadReason::NotOwned));
-        assert_eq!(effective_sample(None, context(Some(NodeId(1)), true)).quality, Quality::Bad(BadReason::NotYetRead));
+        assert_eq!(
+            effective_sample(measured(10), context(Some(NodeId(1)), true)).quality,
+            Quality::Good
+        );
+        assert_eq!(
+            effective_sample(measured(2_001), context(Some(NodeId(1)), true)).quality,
+            Quality::Uncertain(UncertainReason::Stale)
+        );
+        assert_eq!(
+            effective_sample(measured(10), context(Some(NodeId(2)), true)).quality,
+            Quality::Bad(BadReason::NotYetRead)
+        );
+        assert_eq!(
+            effective_sample(measured(10), context(Some(NodeId(1)), false)).quality,
+            Quality::Bad(BadReason::OwnerUnreachable)
+        );
+        assert_eq!(
+            effective_sample(measured(10), context(None, false)).quality,
+            Quality::Bad(BadReason::NotOwned)
+        );
+        assert_eq!(
+            effective_sample(None, context(Some(NodeId(1)), true)).quality,
+            Quality::Bad(BadReason::NotYetRead)
+        );
     }
 
     #[test]
     fn quarantine_overrides_the_sample_but_not_a_missing_or_unreachable_owner() {
         let quarantined = |owner, owner_is_reachable| {
-            effective_sample(measured(10), QualityContext { is_quarantined: true, ..context(owner, owner_is_reachable) })
+            effective_sample(
+                measured(10),
+                QualityContext {
+                    is_quarantined: true,
+                    ..context(owner, owner_is_reachable)
+                },
+            )
         };
-        assert_eq!(quarantined(Some(NodeId(1)), true).quality, Quality::Bad(BadReason::Quarantined));
-        assert_eq!(quarantined(Some(NodeId(1)), false).quality, Quality::Bad(BadReason::OwnerUnreachable));
-        assert_eq!(quarantined(None, false).quality, Quality::Bad(BadReason::NotOwned));
+        assert_eq!(
+            quarantined(Some(NodeId(1)), true).quality,
+            Quality::Bad(BadReason::Quarantined)
+        );
+        assert_eq!(
+            quarantined(Some(NodeId(1)), false).quality,
+            Quality::Bad(BadReason::OwnerUnreachable)
+        );
+        assert_eq!(
+            quarantined(None, false).quality,
+            Quality::Bad(BadReason::NotOwned)
+        );
     }
 
     #[test]
     fn a_bad_sample_keeps_the_last_value_and_its_time() {
         let shown = effective_sample(measured(10), context(Some(NodeId(1)), false));
-        assert_eq!((shown.value, shown.time), (Some(Value::I64(7)), Timestamp::from_millis(99_990)));
+        assert_eq!(
+            (shown.value, shown.time),
+            (Some(Value::I64(7)), Timestamp::from_millis(99_990))
+        );
     }
 
     #[test]
     fn sample_is_stale_after_three_polls_or_at_least_two_seconds() {
-        assert_eq!(stale_after(Duration::from_secs(60)), Duration::from_secs(180));
-        assert_eq!(stale_after(Duration::from_millis(10)), Duration::from_secs(2));
+        assert_eq!(
+            stale_after(Duration::from_secs(60)),
+            Duration::from_secs(180)
+        );
+        assert_eq!(
+            stale_after(Duration::from_millis(10)),
+            Duration::from_secs(2)
+        );
     }
 }

@@ -1,9 +1,12 @@
-//! Streams the samples that the other nodes measure, so that every node can show all tags at any time.
+//! Streams the samples that the other nodes measure, so that every node can show all tags at any
+//! time.
 //!
-//! Each node pulls from every other node. Seven nodes therefore have 42 streams, and each stream is flushed at most once per
-//! [`FLUSH_INTERVAL`]. A stream starts with the changes of inputs since the previous stream ended, and a full snapshot of its source.
+//! Each node pulls from every other node. Seven nodes therefore have 42 streams, and each stream is
+//! flushed at most once per [`FLUSH_INTERVAL`]. A stream starts with the changes of inputs since
+//! the previous stream ended, and a full snapshot of its source.
 //!
-//! While a direct stream cannot be opened, a third node forwards it. A failed link between two nodes therefore stops no evaluation.
+//! While a direct stream cannot be opened, a third node forwards it. A failed link between two
+//! nodes therefore stops no evaluation.
 
 use super::latest::{LatestSamples, MeasuredSample};
 use super::readers::remote_inputs;
@@ -22,7 +25,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, Streaming};
 
-/// How long samples are batched into one message. Users do not notice this delay, and 40 messages per second are cheap.
+/// How long samples are batched into one message. Users do not notice this delay, and 40 messages
+/// per second are cheap.
 pub const FLUSH_INTERVAL: Duration = Duration::from_millis(25);
 /// The interval of keepalives while there are no samples. It is a quarter of [`IDLE_TIMEOUT`].
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,8 +34,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before a lost stream is reopened.
 const RECONNECT_AFTER: Duration = Duration::from_millis(200);
-/// How long a direct stream may take to open before a third node is asked. With [`IDLE_TIMEOUT`], it is half of an interlock's default
-/// `max_age`.
+/// How long a direct stream may take to open before a third node is asked. With [`IDLE_TIMEOUT`],
+/// it is half of an interlock's default `max_age`.
 const FORWARD_AFTER: Duration = Duration::from_millis(500);
 
 /// Maintains one stream from every other node. Dropping the future ends the streams.
@@ -45,8 +49,14 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
             latest.set_remote_inputs(&remote_inputs(&site));
             known_site = site;
         }
-        let nodes: BTreeMap<NodeId, String> =
-            cluster.read(|machine| machine.nodes().iter().filter(|(id, _)| **id != me).map(|(id, n)| (*id, n.grpc.clone())).collect());
+        let nodes: BTreeMap<NodeId, String> = cluster.read(|machine| {
+            machine
+                .nodes()
+                .iter()
+                .filter(|(id, _)| **id != me)
+                .map(|(id, n)| (*id, n.grpc.clone()))
+                .collect()
+        });
         streams.retain(|id, (grpc, _)| nodes.get(id) == Some(grpc));
         for (id, grpc) in nodes {
             streams.entry(id).or_insert_with(|| {
@@ -77,16 +87,33 @@ struct OpenStream {
 
 impl OpenStream {
     /// Requests the samples of the node at `grpc`, or asks that node to forward those of `origin`.
-    async fn open(cluster: &Cluster, me: NodeId, grpc: &str, origin: Option<NodeId>, next_change: Option<u64>) -> Result<Self, Status> {
-        let mut client = cluster.peer(grpc).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    async fn open(
+        cluster: &Cluster,
+        me: NodeId,
+        grpc: &str,
+        origin: Option<NodeId>,
+        next_change: Option<u64>,
+    ) -> Result<Self, Status> {
+        let mut client = cluster
+            .peer(grpc)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let origin = origin.map(|id| id.0);
-        let request =
-            v1::WatchOwnedRequest { node: cluster.read(|machine| machine.node_name(me)), origin, next_change, accepts_encoded: true };
-        let rest = timeout(IDLE_TIMEOUT, client.watch_owned(request)).await.map_err(|_| timed_out())??.into_inner();
+        let request = v1::WatchOwnedRequest {
+            node: cluster.read(|machine| machine.node_name(me)),
+            origin,
+            next_change,
+            accepts_encoded: true,
+        };
+        let rest = timeout(IDLE_TIMEOUT, client.watch_owned(request))
+            .await
+            .map_err(|_| timed_out())??
+            .into_inner();
         let mut stream = Self { first: None, rest };
         let first = stream.next().await?;
         if first.origin != origin {
-            return Err(Status::unimplemented("the node's version cannot forward samples"));
+            return Err(Status::unimplemented(
+                "the node's version cannot forward samples",
+            ));
         }
         stream.first = Some(first);
         Ok(stream)
@@ -131,7 +158,8 @@ impl Receiver {
                 () = self.receive_forwarded() => continue,
             };
             delay = Duration::ZERO;
-            // If a third node has delivered changes meanwhile, this stream would repeat them, so it is opened again.
+            // If a third node has delivered changes meanwhile, this stream would repeat them, so it
+            // is opened again.
             if start == self.next_change() {
                 self.receive(stream, None).await;
                 delay = RECONNECT_AFTER;
@@ -139,14 +167,17 @@ impl Receiver {
         }
     }
 
-    /// Waits for `delay`, and then tries until the direct stream is open. Also returns the change with which it starts.
+    /// Waits for `delay`, and then tries until the direct stream is open. Also returns the change
+    /// with which it starts.
     async fn open_direct(&self, grpc: &str, delay: Duration) -> (OpenStream, Option<u64>) {
         sleep(delay).await;
         loop {
             let start = self.next_change();
             match OpenStream::open(&self.cluster, self.me, grpc, None, start).await {
                 Ok(stream) => return (stream, start),
-                Err(status) => tracing::debug!(node = self.origin.0, grpc, %status, "a node's sample stream cannot be opened"),
+                Err(status) => {
+                    tracing::debug!(node = self.origin.0, grpc, %status, "a node's sample stream cannot be opened")
+                }
             }
             sleep(RECONNECT_AFTER).await;
         }
@@ -157,8 +188,18 @@ impl Receiver {
         loop {
             sleep(FORWARD_AFTER).await;
             for via in self.peers.nodes_that_reach(self.origin) {
-                let Some(grpc) = self.cluster.address_of(via) else { continue };
-                if let Ok(stream) = OpenStream::open(&self.cluster, self.me, &grpc, Some(self.origin), self.next_change()).await {
+                let Some(grpc) = self.cluster.address_of(via) else {
+                    continue;
+                };
+                if let Ok(stream) = OpenStream::open(
+                    &self.cluster,
+                    self.me,
+                    &grpc,
+                    Some(self.origin),
+                    self.next_change(),
+                )
+                .await
+                {
                     self.receive(stream, Some(via)).await;
                 }
             }
@@ -167,25 +208,61 @@ impl Receiver {
 
     /// Publishes the samples of a stream until it fails. `via` is the node that forwards it.
     async fn receive(&self, mut stream: OpenStream, via: Option<NodeId>) {
-        let Self { origin, cluster, latest, peers, .. } = self;
-        let forwarding = via.map(|via| Forwarding { via, since: Instant::now() });
+        let Self {
+            origin,
+            cluster,
+            latest,
+            peers,
+            ..
+        } = self;
+        let forwarding = via.map(|via| Forwarding {
+            via,
+            since: Instant::now(),
+        });
         let log_failure = |status: &Status| tracing::debug!(node = origin.0, %status, "a node's sample stream failed");
         let mut tags: HashMap<u32, Option<(u32, TagPath)>> = HashMap::new();
         while let Ok(mut message) = stream.next().await.inspect_err(log_failure) {
-            let samples = take_samples(&mut message).map_err(|error| Status::data_loss(error.to_string()));
-            let Ok(samples) = samples.inspect_err(log_failure) else { return };
+            let samples =
+                take_samples(&mut message).map_err(|error| Status::data_loss(error.to_string()));
+            let Ok(samples) = samples.inspect_err(log_failure) else {
+                return;
+            };
             peers.record_relay_message(*origin, forwarding);
-            let current = cluster.read(|machine| current_segments(&message.segments, |segment| machine.ownership(segment).epoch.0));
-            read_names(&message, &mut tags, |name| TagPath::parse(name).ok().map(|path| (latest.id(&path), path)));
+            let current = cluster.read(|machine| {
+                current_segments(&message.segments, |segment| {
+                    machine.ownership(segment).epoch.0
+                })
+            });
+            read_names(&message, &mut tags, |name| {
+                TagPath::parse(name)
+                    .ok()
+                    .map(|path| (latest.id(&path), path))
+            });
             let accept = |owned: v1::OwnedSample| {
-                let (tag, _) = tags.get(&owned.id)?.as_ref().filter(|(_, path)| current.contains(path.segment()))?;
+                let (tag, _) = tags
+                    .get(&owned.id)?
+                    .as_ref()
+                    .filter(|(_, path)| current.contains(path.segment()))?;
                 let sample = Sample::try_from(owned.sample?).ok()?;
                 let quality_message = (!owned.why.is_empty()).then(|| owned.why.into());
-                Some((*tag, MeasuredSample { origin: *origin, sample, quality_message, is_unreliable: owned.unreliable }))
+                Some((
+                    *tag,
+                    MeasuredSample {
+                        origin: *origin,
+                        sample,
+                        quality_message,
+                        is_unreliable: owned.unreliable,
+                    },
+                ))
             };
             latest.publish_relayed(samples.into_iter().filter_map(accept).collect());
-            let missed = message.missed.iter().filter_map(|name| TagPath::parse(name).ok());
-            missed.filter(|tag| current.contains(tag.segment())).for_each(|tag| latest.record_missed(tag));
+            let missed = message
+                .missed
+                .iter()
+                .filter_map(|name| TagPath::parse(name).ok());
+            missed
+                .filter(|tag| current.contains(tag.segment()))
+                .for_each(|tag| latest.record_missed(tag));
             if message.next_change.is_some() {
                 *self.next_change.lock() = message.next_change;
             }
@@ -193,7 +270,8 @@ impl Receiver {
     }
 }
 
-/// Passes the stream of the member `origin` on to `out`, until either side ends. A stream is forwarded at most once.
+/// Passes the stream of the member `origin` on to `out`, until either side ends. A stream is
+/// forwarded at most once.
 pub async fn forward(
     origin: NodeId,
     next_change: Option<u64>,
@@ -201,23 +279,42 @@ pub async fn forward(
     cluster: Cluster,
     out: mpsc::Sender<Result<v1::WatchOwnedResponse, Status>>,
 ) {
-    let Some(grpc) = cluster.address_of(origin) else { return };
-    let Ok(mut stream) = OpenStream::open(&cluster, me, &grpc, None, next_change).await else { return };
+    let Some(grpc) = cluster.address_of(origin) else {
+        return;
+    };
+    let Ok(mut stream) = OpenStream::open(&cluster, me, &grpc, None, next_change).await else {
+        return;
+    };
     while let Ok(message) = stream.next().await {
-        if out.send(Ok(v1::WatchOwnedResponse { origin: Some(origin.0), ..message })).await.is_err() {
+        if out
+            .send(Ok(v1::WatchOwnedResponse {
+                origin: Some(origin.0),
+                ..message
+            }))
+            .await
+            .is_err()
+        {
             return;
         }
     }
 }
 
-/// Returns the segments for which a node's samples are accepted: those that it claims under an epoch at least as new as the one in this
-/// node's replica.
+/// Returns the segments for which a node's samples are accepted: those that it claims under an
+/// epoch at least as new as the one in this node's replica.
 ///
-/// A node that was frozen or partitioned keeps claiming its old epoch for a while, and its last samples must not replace its successor's. A
-/// claim that is ahead of this node's replica is accepted.
-fn current_segments(claimed: &[v1::OwnedSegment], known_epoch: impl Fn(&str) -> u64) -> BTreeSet<String> {
+/// A node that was frozen or partitioned keeps claiming its old epoch for a while, and its last
+/// samples must not replace its successor's. A claim that is ahead of this node's replica is
+/// accepted.
+fn current_segments(
+    claimed: &[v1::OwnedSegment],
+    known_epoch: impl Fn(&str) -> u64,
+) -> BTreeSet<String> {
     let is_current = |claim: &&v1::OwnedSegment| claim.epoch >= known_epoch(&claim.segment);
-    claimed.iter().filter(is_current).map(|claim| claim.segment.clone()).collect()
+    claimed
+        .iter()
+        .filter(is_current)
+        .map(|claim| claim.segment.clone())
+        .collect()
 }
 
 /// Serves a relay stream: sends this node's samples to `out` until the receiver is dropped.
@@ -229,17 +326,28 @@ pub async fn serve(
     cluster: Cluster,
     out: mpsc::Sender<Result<v1::WatchOwnedResponse, Status>>,
 ) {
-    let rounds = latest.relay_rounds.get_or_init(|| tokio::sync::Mutex::new(RelayRounds::new(&latest, me, Instant::now())));
+    let rounds = latest
+        .relay_rounds
+        .get_or_init(|| tokio::sync::Mutex::new(RelayRounds::new(&latest, me, Instant::now())));
     let pending = Arc::clone(&rounds.lock().await.pending);
-    let mut position = Position { round: 0, next_change };
+    let mut position = Position {
+        round: 0,
+        next_change,
+    };
     let mut writer = StreamWriter::new(accepts_encoded);
     loop {
         let (batch, due, mut next_round) = {
             let mut rounds = rounds.lock().await;
-            (rounds.read(&latest, &mut position, Instant::now()), rounds.due, rounds.signal.subscribe())
+            (
+                rounds.read(&latest, &mut position, Instant::now()),
+                rounds.due,
+                rounds.signal.subscribe(),
+            )
         };
         for index in 0.. {
-            let Some(mut message) = writer.message(&latest, &batch, index) else { break };
+            let Some(mut message) = writer.message(&latest, &batch, index) else {
+                break;
+            };
             message.segments = owned_segments(&cluster, me);
             if out.send(Ok(message)).await.is_err() {
                 return;
@@ -256,8 +364,15 @@ pub async fn serve(
 
 fn owned_segments(cluster: &Cluster, me: NodeId) -> Vec<v1::OwnedSegment> {
     cluster.read(|machine| {
-        let owned = machine.ownerships().filter(|(_, ownership)| ownership.owner == Some(me));
-        owned.map(|(segment, ownership)| v1::OwnedSegment { segment: segment.to_owned(), epoch: ownership.epoch.0 }).collect()
+        let owned = machine
+            .ownerships()
+            .filter(|(_, ownership)| ownership.owner == Some(me));
+        owned
+            .map(|(segment, ownership)| v1::OwnedSegment {
+                segment: segment.to_owned(),
+                epoch: ownership.epoch.0,
+            })
+            .collect()
     })
 }
 
@@ -267,7 +382,10 @@ mod tests {
 
     #[test]
     fn samples_from_a_previous_owner_are_ignored() {
-        let claim = |segment: &str, epoch| v1::OwnedSegment { segment: segment.into(), epoch };
+        let claim = |segment: &str, epoch| v1::OwnedSegment {
+            segment: segment.into(),
+            epoch,
+        };
         let claimed = [claim("cryo", 4), claim("furnace", 7), claim("vacuum", 9)];
         let known_epoch = |segment: &str| if segment == "cryo" { 5 } else { 7 };
         let expected = ["furnace".to_owned(), "vacuum".to_owned()];

@@ -1,5 +1,5 @@
-//! The messages of a relay stream. Samples are encoded with the tag ids of their origin, so all streams can send the same bytes. Each
-//! stream adds the names that it has not sent before.
+//! The messages of a relay stream. Samples are encoded with the tag ids of their origin, so all
+//! streams can send the same bytes. Each stream adds the names that it has not sent before.
 
 use super::latest::{LatestSamples, MeasuredSample, RelayBatch};
 use labkeeper_proto::v1;
@@ -7,13 +7,16 @@ use prost::Message as _;
 use prost::bytes::Bytes;
 use std::collections::HashMap;
 
-/// The maximum number of samples in one message. A sample usually takes 60 bytes. With the longest name, text value and quality message it
-/// takes 900 bytes, which gives 3.6 MB of gRPC's 4 MB limit.
+/// The maximum number of samples in one message. A sample usually takes 60 bytes. With the longest
+/// name, text value and quality message it takes 900 bytes, which gives 3.6 MB of gRPC's 4 MB
+/// limit.
 const MESSAGE_SAMPLES_MAX: usize = 4_000;
-/// The maximum number of tags with missed changes that a message names. With the longest names, they fill the rest of that limit.
+/// The maximum number of tags with missed changes that a message names. With the longest names,
+/// they fill the rest of that limit.
 const MISSED_MAX: usize = 2_000;
 
-/// A batch with one part per message. Without samples it has one empty part, which is sent as a keepalive.
+/// A batch with one part per message. Without samples it has one empty part, which is sent as a
+/// keepalive.
 #[derive(Debug)]
 pub(super) struct EncodedBatch {
     parts: Vec<Part>,
@@ -31,19 +34,42 @@ impl EncodedBatch {
     /// Encodes a batch without its first `skipped` samples.
     pub(super) fn new(batch: &RelayBatch, skipped: usize) -> Self {
         let samples = batch.samples.get(skipped..).unwrap_or_default();
-        let parts = if samples.is_empty() { vec![Part::default()] } else { samples.chunks(MESSAGE_SAMPLES_MAX).map(Part::new).collect() };
-        Self { parts, missed: batch.missed.clone(), next_change: batch.next_change }
+        let parts = if samples.is_empty() {
+            vec![Part::default()]
+        } else {
+            samples.chunks(MESSAGE_SAMPLES_MAX).map(Part::new).collect()
+        };
+        Self {
+            parts,
+            missed: batch.missed.clone(),
+            next_change: batch.next_change,
+        }
     }
 }
 
 impl Part {
     fn new(samples: &[(u32, MeasuredSample)]) -> Self {
         let convert = |(id, measured): &(u32, MeasuredSample)| {
-            let why = measured.quality_message.as_deref().unwrap_or_default().to_owned();
-            v1::OwnedSample { id: *id, sample: Some((&measured.sample).into()), why, unreliable: measured.is_unreliable }
+            let why = measured
+                .quality_message
+                .as_deref()
+                .unwrap_or_default()
+                .to_owned();
+            v1::OwnedSample {
+                id: *id,
+                sample: Some((&measured.sample).into()),
+                why,
+                unreliable: measured.is_unreliable,
+            }
         };
-        let encoded = v1::OwnedSamples { samples: samples.iter().map(convert).collect() }.encode_to_vec();
-        Self { ids: samples.iter().map(|(id, _)| *id).collect(), samples: encoded.into() }
+        let encoded = v1::OwnedSamples {
+            samples: samples.iter().map(convert).collect(),
+        }
+        .encode_to_vec();
+        Self {
+            ids: samples.iter().map(|(id, _)| *id).collect(),
+            samples: encoded.into(),
+        }
     }
 }
 
@@ -57,25 +83,49 @@ pub(super) struct StreamWriter {
 
 impl StreamWriter {
     pub(super) fn new(accepts_encoded: bool) -> Self {
-        Self { is_named: vec![], consecutive_ids: (!accepts_encoded).then(HashMap::new) }
+        Self {
+            is_named: vec![],
+            consecutive_ids: (!accepts_encoded).then(HashMap::new),
+        }
     }
 
-    /// Returns the message for one part of a batch, without its segments. Returns `None` after the last part.
-    pub(super) fn message(&mut self, latest: &LatestSamples, batch: &EncodedBatch, index: usize) -> Option<v1::WatchOwnedResponse> {
+    /// Returns the message for one part of a batch, without its segments. Returns `None` after the
+    /// last part.
+    pub(super) fn message(
+        &mut self,
+        latest: &LatestSamples,
+        batch: &EncodedBatch,
+        index: usize,
+    ) -> Option<v1::WatchOwnedResponse> {
         let part = batch.parts.get(index)?;
-        let name = |id: &u32| latest.path(*id).map(|path| path.to_string()).unwrap_or_default();
-        let name_ids: Vec<u32> = part.ids.iter().copied().filter(|id| self.mark_named(*id as usize)).collect();
+        let name = |id: &u32| {
+            latest
+                .path(*id)
+                .map(|path| path.to_string())
+                .unwrap_or_default()
+        };
+        let name_ids: Vec<u32> = part
+            .ids
+            .iter()
+            .copied()
+            .filter(|id| self.mark_named(*id as usize))
+            .collect();
         let mut message = v1::WatchOwnedResponse {
             names: name_ids.iter().map(name).collect(),
             name_ids,
             encoded: part.samples.clone(),
-            missed: if index == 0 { batch.missed.iter().take(MISSED_MAX).map(name).collect() } else { vec![] },
+            missed: if index == 0 {
+                batch.missed.iter().take(MISSED_MAX).map(name).collect()
+            } else {
+                vec![]
+            },
             next_change: (index + 1 == batch.parts.len()).then_some(batch.next_change),
             ..Default::default()
         };
         if let Some(ids) = &mut self.consecutive_ids {
             message.name_ids.clear();
-            message.samples = take_samples(&mut message).expect("this node has encoded the samples");
+            message.samples =
+                take_samples(&mut message).expect("this node has encoded the samples");
             for sample in &mut message.samples {
                 let next_id = u32::try_from(ids.len()).unwrap_or(u32::MAX);
                 sample.id = *ids.entry(sample.id).or_insert(next_id);
@@ -94,15 +144,24 @@ impl StreamWriter {
 }
 
 /// Adds the names in a message of any version to the tags of its stream.
-pub(super) fn read_names<T>(message: &v1::WatchOwnedResponse, tags: &mut HashMap<u32, T>, resolve: impl Fn(&str) -> T) {
+pub(super) fn read_names<T>(
+    message: &v1::WatchOwnedResponse,
+    tags: &mut HashMap<u32, T>,
+    resolve: impl Fn(&str) -> T,
+) {
     for (index, name) in message.names.iter().enumerate() {
         let next_id = u32::try_from(tags.len()).unwrap_or(u32::MAX);
-        tags.insert(message.name_ids.get(index).copied().unwrap_or(next_id), resolve(name));
+        tags.insert(
+            message.name_ids.get(index).copied().unwrap_or(next_id),
+            resolve(name),
+        );
     }
 }
 
 /// Takes the samples out of a message of any version.
-pub(super) fn take_samples(message: &mut v1::WatchOwnedResponse) -> Result<Vec<v1::OwnedSample>, prost::DecodeError> {
+pub(super) fn take_samples(
+    message: &mut v1::WatchOwnedResponse,
+) -> Result<Vec<v1::OwnedSample>, prost::DecodeError> {
     if message.encoded.is_empty() {
         return Ok(std::mem::take(&mut message.samples));
     }

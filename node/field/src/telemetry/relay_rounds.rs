@@ -1,4 +1,5 @@
-//! Collects and encodes this node's samples once for all relay streams. The caller passes in the time.
+//! Collects and encodes this node's samples once for all relay streams. The caller passes in the
+//! time.
 //!
 //! ```text
 //!   a stream asks for samples ──► it starts a new round, if one is due
@@ -61,7 +62,12 @@ impl RelayRounds {
     }
 
     /// Returns the samples that a stream has not sent yet, and advances its position.
-    pub(super) fn read(&mut self, latest: &LatestSamples, position: &mut Position, now: Instant) -> Arc<EncodedBatch> {
+    pub(super) fn read(
+        &mut self,
+        latest: &LatestSamples,
+        position: &mut Position,
+        now: Instant,
+    ) -> Arc<EncodedBatch> {
         if now >= self.due {
             self.start_round(latest);
             self.due = now + FLUSH_INTERVAL;
@@ -69,11 +75,17 @@ impl RelayRounds {
         let sent = self.changes_already_sent(position);
         let batch = &self.batch;
         let encoded = match sent {
-            Some(0) => Arc::clone(self.encoded.get_or_insert_with(|| Arc::new(EncodedBatch::new(batch, 0)))),
+            Some(0) => Arc::clone(
+                self.encoded
+                    .get_or_insert_with(|| Arc::new(EncodedBatch::new(batch, 0))),
+            ),
             Some(sent) => Arc::new(EncodedBatch::new(batch, sent)),
             None => Arc::new(EncodedBatch::new(&self.catch_up(latest, position), 0)),
         };
-        *position = Position { round: self.round, next_change: Some(encoded.next_change) };
+        *position = Position {
+            round: self.round,
+            next_change: Some(encoded.next_change),
+        };
         encoded
     }
 
@@ -92,19 +104,26 @@ impl RelayRounds {
         self.signal.send_replace(());
     }
 
-    /// Returns how many changes of the latest round a stream has already sent while it caught up. Returns `None` if the round does not
-    /// continue the stream.
+    /// Returns how many changes of the latest round a stream has already sent while it caught up.
+    /// Returns `None` if the round does not continue the stream.
     fn changes_already_sent(&self, position: &Position) -> Option<usize> {
         let sent = usize::try_from(position.next_change?.checked_sub(self.first_change?)?).ok()?;
         // If changes were discarded, the round's samples do not start with its first change.
-        (position.round + 1 == self.round && (sent == 0 || self.batch.missed.is_empty())).then_some(sent)
+        (position.round + 1 == self.round && (sent == 0 || self.batch.missed.is_empty()))
+            .then_some(sent)
     }
 
     fn catch_up(&self, latest: &LatestSamples, position: &Position) -> RelayBatch {
-        let ids: Vec<u32> = (0_u32..).zip(&self.last_rounds).filter(|(_, round)| **round > position.round).map(|(id, _)| id).collect();
+        let ids: Vec<u32> = (0_u32..)
+            .zip(&self.last_rounds)
+            .filter(|(_, round)| **round > position.round)
+            .map(|(id, _)| id)
+            .collect();
         let mut batch = latest.read_for_relay(position.next_change, || ids);
         // Another node may have taken a tag over since its last round.
-        batch.samples.retain(|(_, measured)| measured.origin == self.origin);
+        batch
+            .samples
+            .retain(|(_, measured)| measured.origin == self.origin);
         batch
     }
 }

@@ -26,19 +26,33 @@ struct Stream {
 }
 
 fn stream(accepts_encoded: bool) -> Stream {
-    Stream { position: Position::default(), writer: StreamWriter::new(accepts_encoded), names: HashMap::new(), messages: vec![] }
+    Stream {
+        position: Position::default(),
+        writer: StreamWriter::new(accepts_encoded),
+        names: HashMap::new(),
+        messages: vec![],
+    }
 }
 
 impl Origin {
     fn new() -> Self {
         let (latest, now) = (LatestSamples::default(), Instant::now());
         latest.set_remote_inputs(&[path("input")].into());
-        Self { rounds: RelayRounds::new(&latest, NodeId(1), now), latest, now }
+        Self {
+            rounds: RelayRounds::new(&latest, NodeId(1), now),
+            latest,
+            now,
+        }
     }
 
     fn publish(&self, node: u64, tag: &str, number: i32) {
-        let sample = Sample { time: Timestamp(number.into()), value: Some(Value::F64(number.into())), quality: Quality::Good };
-        self.latest.publish(self.latest.id(&path(tag)), NodeId(node), sample, None);
+        let sample = Sample {
+            time: Timestamp(number.into()),
+            value: Some(Value::F64(number.into())),
+            quality: Quality::Good,
+        };
+        self.latest
+            .publish(self.latest.id(&path(tag)), NodeId(node), sample, None);
     }
 
     /// Publishes samples, and makes the next round due.
@@ -51,13 +65,18 @@ impl Origin {
 
     /// Returns the samples that the stream delivers next.
     fn read(&mut self, stream: &mut Stream) -> Vec<String> {
-        let batch = self.rounds.read(&self.latest, &mut stream.position, self.now);
-        stream.messages = (0..).map_while(|index| stream.writer.message(&self.latest, &batch, index)).collect();
+        let batch = self
+            .rounds
+            .read(&self.latest, &mut stream.position, self.now);
+        stream.messages = (0..)
+            .map_while(|index| stream.writer.message(&self.latest, &batch, index))
+            .collect();
         let mut delivered = vec![];
         for mut message in stream.messages.clone() {
             read_names(&message, &mut stream.names, |name| name.replace("s/d/", ""));
             for owned in take_samples(&mut message).expect("samples") {
-                let sample = Sample::try_from(owned.sample.expect("a sample")).expect("a valid sample");
+                let sample =
+                    Sample::try_from(owned.sample.expect("a sample")).expect("a valid sample");
                 delivered.push(format!("{} {}", stream.names[&owned.id], sample.time.0));
             }
         }
@@ -90,13 +109,19 @@ fn slow_stream_gets_each_change_once_and_then_shares_again() {
         origin.read(&mut fast);
     }
     origin.publish(1, "input", 4);
-    assert_eq!(origin.read(&mut slow), ["input 2", "input 3", "input 4", "a 3"]);
+    assert_eq!(
+        origin.read(&mut slow),
+        ["input 2", "input 3", "input 4", "a 3"]
+    );
     origin.advance(&["input"], 5);
     assert_eq!(origin.read(&mut slow), ["input 5"]);
     assert_eq!(origin.read(&mut fast), ["input 4", "input 5"]);
     origin.advance(&["input"], 6);
     assert_eq!(origin.read(&mut fast), origin.read(&mut slow));
-    assert_eq!(fast.messages[0].encoded.as_ptr(), slow.messages[0].encoded.as_ptr());
+    assert_eq!(
+        fast.messages[0].encoded.as_ptr(),
+        slow.messages[0].encoded.as_ptr()
+    );
 }
 
 #[test]
@@ -114,9 +139,20 @@ fn reopened_stream_continues_the_changes_and_omits_tags_of_a_new_owner() {
 #[test]
 fn discarded_changes_are_named_and_only_the_last_message_advances_the_receiver() {
     let (mut origin, mut stream) = (Origin::new(), stream(true));
-    assert!(origin.read(&mut stream).is_empty() && stream.messages.len() == 1, "a keepalive");
-    (1..).take(CHANGES_MAX + 1).for_each(|number| origin.advance(&["input"], number));
+    assert!(
+        origin.read(&mut stream).is_empty() && stream.messages.len() == 1,
+        "a keepalive"
+    );
+    (1..)
+        .take(CHANGES_MAX + 1)
+        .for_each(|number| origin.advance(&["input"], number));
     assert_eq!(origin.read(&mut stream).len(), CHANGES_MAX);
     assert_eq!(stream.messages[0].missed, ["s/d/input"]);
-    assert_eq!(stream.messages.iter().position(|message| message.next_change.is_some()), Some(stream.messages.len() - 1));
+    assert_eq!(
+        stream
+            .messages
+            .iter()
+            .position(|message| message.next_change.is_some()),
+        Some(stream.messages.len() - 1)
+    );
 }

@@ -1,5 +1,6 @@
-//! Maintains this node's files of runs in the background: fetches those of the segments whose history it keeps, merges small files, and
-//! deletes the files of deleted runs. It also reports the last rows of a run whose client has died.
+//! Maintains this node's files of runs in the background: fetches those of the segments whose
+//! history it keeps, merges small files, and deletes the files of deleted runs. It also reports the
+//! last rows of a run whose client has died.
 
 use super::file_sync::{COMPARE_INTERVAL, PIECE_PAUSE};
 use super::run_files::{RunFiles, keeps};
@@ -16,7 +17,8 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-/// The pause between two rounds. Acknowledged rows already have two copies, and a merged file stays readable for this long.
+/// The pause between two rounds. Acknowledged rows already have two copies, and a merged file stays
+/// readable for this long.
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 /// The pause after a round that has failed, so that a broken disk logs one line a minute.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
@@ -36,9 +38,10 @@ enum Listing {
 
 fn listing(machine: &Machine, run: RunKey) -> Listing {
     match machine.run_record(run.id) {
-        Some(record) if RunKey::new(record.id, record.request_id) == run => {
-            Listing::Listed { segment: record.segment.as_ref().map(ToString::to_string), has_ended: record.state.has_ended() }
-        }
+        Some(record) if RunKey::new(record.id, record.request_id) == run => Listing::Listed {
+            segment: record.segment.as_ref().map(ToString::to_string),
+            has_ended: record.state.has_ended(),
+        },
         Some(_) => Listing::Taken,
         None if run.id <= machine.run_records().last_id() => Listing::Deleted,
         None => Listing::Future,
@@ -56,17 +59,25 @@ pub async fn run(files: RunFiles) {
     tokio::join!(fetch_forever(&files, &store), tidy_forever(&files, &store));
 }
 
-/// Follows the changes of all other nodes. It starts again from their first change when this node may lack older files.
+/// Follows the changes of all other nodes. It starts again from their first change when this node
+/// may lack older files.
 async fn fetch_forever(files: &RunFiles, store: &RunStore) {
     let mut seen = BTreeMap::<NodeId, u64>::new();
     let (mut compared_at, mut compared_for) = (Instant::now(), None);
     loop {
         sleep(ROUND_PAUSE).await;
         // A site without runs may still have nodes that do not know these calls.
-        if files.cluster.read(|machine| machine.run_records().last_id() == 0) || !store.has_free_space() {
+        if files
+            .cluster
+            .read(|machine| machine.run_records().last_id() == 0)
+            || !store.has_free_space()
+        {
             continue;
         }
-        let needs = Some((store.losses(), files.recorder.placement().local.segments.clone()));
+        let needs = Some((
+            store.losses(),
+            files.recorder.placement().local.segments.clone(),
+        ));
         if needs != compared_for || compared_at.elapsed() > COMPARE_INTERVAL {
             seen.clear();
             (compared_at, compared_for) = (Instant::now(), needs);
@@ -79,19 +90,38 @@ async fn fetch_forever(files: &RunFiles, store: &RunStore) {
     }
 }
 
-/// Fetches the files that a node has gained after the change `seen`. Advances `seen` only over the files that this node has, or does not need.
-async fn fetch_changes(files: &RunFiles, store: &RunStore, id: NodeId, seen: &mut u64) -> io::Result<()> {
+/// Fetches the files that a node has gained after the change `seen`. Advances `seen` only over the
+/// files that this node has, or does not need.
+async fn fetch_changes(
+    files: &RunFiles,
+    store: &RunStore,
+    id: NodeId,
+    seen: &mut u64,
+) -> io::Result<()> {
     let (mut since, mut result) = (*seen, Ok(()));
     loop {
-        let list = files.list(id, v1::ListRunFilesRequest { since, ..Default::default() }).await?;
+        let list = files
+            .list(
+                id,
+                v1::ListRunFilesRequest {
+                    since,
+                    ..Default::default()
+                },
+            )
+            .await?;
         if list.last_change <= since {
             return result;
         }
-        let listed: Vec<RunFile> = list.files.iter().filter_map(|name| RunFile::parse(name)).collect();
+        let listed: Vec<RunFile> = list
+            .files
+            .iter()
+            .filter_map(|name| RunFile::parse(name))
+            .collect();
         for of_run in listed.chunk_by(|a, b| a.run == b.run) {
             let run = of_run[0].run;
             match files.cluster.read(|machine| listing(machine, run)) {
-                Listing::Listed { segment, .. } if keeps(&files.recorder.placement().local, segment.as_deref()) => {}
+                Listing::Listed { segment, .. }
+                    if keeps(&files.recorder.placement().local, segment.as_deref()) => {}
                 Listing::Future => {
                     result = Err(io::Error::other("a run is not known yet"));
                     continue;
@@ -136,7 +166,9 @@ async fn tidy_forever(files: &RunFiles, store: &Arc<RunStore>) {
             (tidying, result)
         });
         let result;
-        (tidying, result) = round.await.unwrap_or_else(|panicked| (Tidying::default(), Err(io::Error::other(panicked))));
+        (tidying, result) = round
+            .await
+            .unwrap_or_else(|panicked| (Tidying::default(), Err(io::Error::other(panicked))));
         if let Err(error) = result {
             tracing::warn!(%error, "cannot merge or delete the files of runs; will retry");
             sleep(FAILURE_PAUSE).await;
@@ -151,29 +183,35 @@ impl Tidying {
             self.pending.insert(run);
         }
         let mut result = self.apply_retention(files, store);
-        self.pending.retain(|run| match files.cluster.read(|machine| listing(machine, *run)) {
-            Listing::Listed { has_ended, .. } => match store.compact(*run, has_ended) {
-                Ok(has_merged) => {
-                    self.uncounted.extend(has_ended.then_some(*run));
-                    has_merged || !has_ended
-                }
-                Err(error) => {
-                    result = Err(error);
-                    true
-                }
+        self.pending.retain(
+            |run| match files.cluster.read(|machine| listing(machine, *run)) {
+                Listing::Listed { has_ended, .. } => match store.compact(*run, has_ended) {
+                    Ok(has_merged) => {
+                        self.uncounted.extend(has_ended.then_some(*run));
+                        has_merged || !has_ended
+                    }
+                    Err(error) => {
+                        result = Err(error);
+                        true
+                    }
+                },
+                Listing::Future => true,
+                Listing::Deleted | Listing::Taken => false,
             },
-            Listing::Future => true,
-            Listing::Deleted | Listing::Taken => false,
-        });
+        );
         result
     }
 
-    /// A client reports its rows only twice a minute, and at its end. A program's run ends with an exact report.
+    /// A client reports its rows only twice a minute, and at its end. A program's run ends with an
+    /// exact report.
     async fn report_rows(&mut self, files: &RunFiles, store: &RunStore) {
         while let Some(run) = self.uncounted.first().copied() {
             let rows = last_rows(&store.files(run)).map_or(0, |last| last.rows().end);
-            let is_behind =
-                |machine: &Machine| machine.run_record(run.id).is_some_and(|record| record.program.is_none() && record.rows < rows);
+            let is_behind = |machine: &Machine| {
+                machine
+                    .run_record(run.id)
+                    .is_some_and(|record| record.program.is_none() && record.rows < rows)
+            };
             if files.cluster.read(is_behind) {
                 let report = RunReport {
                     id: run.id,
@@ -183,8 +221,14 @@ impl Tidying {
                     end: None,
                     message: String::new(),
                 };
-                let command = Operation::Run(RunOp::Report(report)).into_command(RequestOrigin::new("labkeeper", ""));
-                if files.cluster.propose(command, Instant::now() + ROUND_PAUSE).await.is_err() {
+                let command = Operation::Run(RunOp::Report(report))
+                    .into_command(RequestOrigin::new("labkeeper", ""));
+                if files
+                    .cluster
+                    .propose(command, Instant::now() + ROUND_PAUSE)
+                    .await
+                    .is_err()
+                {
                     return;
                 }
             }
@@ -193,9 +237,17 @@ impl Tidying {
     }
 
     fn apply_retention(&mut self, files: &RunFiles, store: &RunStore) -> io::Result<()> {
-        let (site, records) =
-            files.cluster.read(|machine| (machine.site_id(), (machine.run_records().last_id(), machine.run_records().len())));
-        let Some(site) = site.filter(|_| files.cluster.is_recovered() && self.records != Some(records)) else { return Ok(()) };
+        let (site, records) = files.cluster.read(|machine| {
+            (
+                machine.site_id(),
+                (machine.run_records().last_id(), machine.run_records().len()),
+            )
+        });
+        let Some(site) =
+            site.filter(|_| files.cluster.is_recovered() && self.records != Some(records))
+        else {
+            return Ok(());
+        };
         let (mut deleted, mut taken) = (vec![], vec![]);
         for run in store.runs() {
             match files.cluster.read(|machine| listing(machine, run)) {

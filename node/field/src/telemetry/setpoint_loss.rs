@@ -1,7 +1,9 @@
-//! Decides whether a device still has a verified setpoint, and finds the cause if it does not. This module does no I/O.
+//! Decides whether a device still has a verified setpoint, and finds the cause if it does not. This
+//! module does no I/O.
 //!
-//! The result is derived from the replicated setpoint and the latest samples whenever it is needed, and is never stored. It therefore
-//! agrees with the value that is shown beside it, and costs no log entry.
+//! The result is derived from the replicated setpoint and the latest samples whenever it is needed,
+//! and is never stored. It therefore agrees with the value that is shown beside it, and costs no
+//! log entry.
 
 use super::readings::Readings;
 use labkeeper_drivers::capabilities;
@@ -9,8 +11,9 @@ use labkeeper_machine::{Machine, ReconcileOutcome, Setpoint};
 use labkeeper_model::site::{DeviceSpec, TagSpec, Takeover, Verify};
 use labkeeper_model::{AlarmId, CommandState, Name, Quality, Sample, TagPath, Timestamp, Value};
 
-/// The factor on the tolerance of a separate readback. Such a reading is verified as it enters the tolerance, so its noise would take it
-/// out again at once. A margin of one more tolerance covers any noise that allows a reliable verification.
+/// The factor on the tolerance of a separate readback. Such a reading is verified as it enters the
+/// tolerance, so its noise would take it out again at once. A margin of one more tolerance covers
+/// any noise that allows a reliable verification.
 const SEPARATE_READBACK_MARGIN: f64 = 2.0;
 
 /// How a device differs from a setpoint that it once had.
@@ -38,15 +41,32 @@ impl<'a> VerifiedSetpoint<'a> {
     /// Returns the setpoint of a tag, if it was verified and can be read back.
     #[must_use]
     pub fn of(machine: &'a Machine, path: &'a TagPath) -> Option<Self> {
-        let setpoint = machine.setpoint(path).filter(|setpoint| setpoint.state == CommandState::Verified)?;
-        let (device, spec) = machine.site().tag(path).filter(|(_, spec)| spec.access.is_writable() && spec.action.is_none())?;
+        let setpoint = machine
+            .setpoint(path)
+            .filter(|setpoint| setpoint.state == CommandState::Verified)?;
+        let (device, spec) = machine
+            .site()
+            .tag(path)
+            .filter(|(_, spec)| spec.access.is_writable() && spec.action.is_none())?;
         let mut verify = spec.verification(&Name::new(path.tag()).ok()?, &setpoint.value)?;
         let mut separate_readback = None;
         if verify.readback.as_str() != path.tag() {
-            separate_readback = Some(TagPath::new(&device.segment, &Name::new(path.device()).ok()?, &verify.readback));
+            separate_readback = Some(TagPath::new(
+                &device.segment,
+                &Name::new(path.device()).ok()?,
+                &verify.readback,
+            ));
             verify.tolerance *= SEPARATE_READBACK_MARGIN;
         }
-        Some(Self { machine, path, device, spec, setpoint, verify, separate_readback })
+        Some(Self {
+            machine,
+            path,
+            device,
+            spec,
+            setpoint,
+            verify,
+            separate_readback,
+        })
     }
 
     /// Returns the tag whose reading verified the setpoint.
@@ -54,7 +74,8 @@ impl<'a> VerifiedSetpoint<'a> {
         self.separate_readback.as_ref().unwrap_or(self.path)
     }
 
-    /// Returns whether a value that was read at `time` contradicts the setpoint. A reading from before the verification does not.
+    /// Returns whether a value that was read at `time` contradicts the setpoint. A reading from
+    /// before the verification does not.
     pub(crate) fn is_contradicted_by(&self, value: &Value, time: Timestamp) -> bool {
         !value.within(&self.setpoint.value, self.verify.tolerance) && time > self.verified_at()
     }
@@ -62,42 +83,63 @@ impl<'a> VerifiedSetpoint<'a> {
     /// Compares the setpoint with the latest samples, which `sample_of` returns.
     #[must_use]
     pub fn loss(&self, sample_of: impl Fn(&TagPath) -> Option<Sample>) -> Option<SetpointLoss> {
-        let contradiction = |Sample { value, time, .. }: Sample| value.filter(|value| self.is_contradicted_by(value, time));
+        let contradiction = |Sample { value, time, .. }: Sample| {
+            value.filter(|value| self.is_contradicted_by(value, time))
+        };
         let own = self.own_contradiction(&sample_of);
         let readback = sample_of(self.readback()).filter(|sample| sample.value.is_some());
-        let actual = own.and_then(|sample| sample.value).or_else(|| readback.map_or_else(|| self.recorded_difference(), contradiction))?;
-        Some(SetpointLoss { cause: self.cause(&actual), actual })
+        let actual = own
+            .and_then(|sample| sample.value)
+            .or_else(|| readback.map_or_else(|| self.recorded_difference(), contradiction))?;
+        Some(SetpointLoss {
+            cause: self.cause(&actual),
+            actual,
+        })
     }
 
-    /// Returns the tag's own sample, if the tag has a separate readback and the sample contradicts the setpoint.
-    pub(crate) fn own_contradiction(&self, sample_of: impl Fn(&TagPath) -> Option<Sample>) -> Option<Sample> {
+    /// Returns the tag's own sample, if the tag has a separate readback and the sample contradicts
+    /// the setpoint.
+    pub(crate) fn own_contradiction(
+        &self,
+        sample_of: impl Fn(&TagPath) -> Option<Sample>,
+    ) -> Option<Sample> {
         // A flag with a separate readback is often a command bit, which the device resets.
         if self.separate_readback.is_none() || matches!(self.setpoint.value, Value::Bool(_)) {
             return None;
         }
         let sample = sample_of(self.path).filter(|sample| sample.quality == Quality::Good)?;
-        self.is_contradicted_by(sample.value.as_ref()?, sample.time).then_some(sample)
+        self.is_contradicted_by(sample.value.as_ref()?, sample.time)
+            .then_some(sample)
     }
 
-    /// Returns the other value that a takeover or an interlock has left. It is the best evidence while there is no reading.
+    /// Returns the other value that a takeover or an interlock has left. It is the best evidence
+    /// while there is no reading.
     fn recorded_difference(&self) -> Option<Value> {
         let value = match &self.machine.drift(self.path)?.outcome {
-            ReconcileOutcome::DrivenSafe { .. } => self.spec.accept(self.spec.safe.as_ref()?).ok()?,
+            ReconcileOutcome::DrivenSafe { .. } => {
+                self.spec.accept(self.spec.safe.as_ref()?).ok()?
+            }
             outcome => outcome.actual()?.clone(),
         };
         (!value.within(&self.setpoint.value, self.verify.tolerance)).then_some(value)
     }
 
-    /// Returns whether an interlock has forced the tag to its safe value, and is still tripped or latched.
+    /// Returns whether an interlock has forced the tag to its safe value, and is still tripped or
+    /// latched.
     pub(crate) fn is_forced(&self) -> bool {
-        self.machine.interlocks_of(self.path).any(|(_, view)| view.state.latched || view.state.forced.contains(self.path))
+        self.machine
+            .interlocks_of(self.path)
+            .any(|(_, view)| view.state.latched || view.state.forced.contains(self.path))
     }
 
     /// Returns why the device has the value `actual`, as far as the replicated state shows it.
     pub(crate) fn cause(&self, actual: &Value) -> Option<String> {
         let device = Name::new(self.path.device()).ok()?;
-        let was_raised =
-            |id: &AlarmId| self.machine.alarm(id).is_some_and(|alarm| alarm.occurrence > 0 && alarm.raised > self.verified_at());
+        let was_raised = |id: &AlarmId| {
+            self.machine
+                .alarm(id)
+                .is_some_and(|alarm| alarm.occurrence > 0 && alarm.raised > self.verified_at())
+        };
         let outcome = self.machine.drift(self.path).map(|drift| &drift.outcome);
         let is_safe = self
             .spec
@@ -105,16 +147,23 @@ impl<'a> VerifiedSetpoint<'a> {
             .as_ref()
             .and_then(|safe| self.spec.accept(safe).ok())
             .is_some_and(|safe| actual.within(&safe, self.verify.tolerance));
-        let was_set_safe = matches!(outcome, Some(ReconcileOutcome::DrivenSafe { .. })) && (is_safe || self.separate_readback.is_some());
+        let was_set_safe = matches!(outcome, Some(ReconcileOutcome::DrivenSafe { .. }))
+            && (is_safe || self.separate_readback.is_some());
         if was_set_safe {
-            let mut interlocks = self.machine.interlocks_of(self.path).filter(|(_, view)| view.spec.stage.forces_safe());
-            if let Some((name, _)) =
-                interlocks.find(|(name, view)| view.state.forced.contains(self.path) || was_raised(&AlarmId::interlock_tripped(name)))
-            {
+            let mut interlocks = self
+                .machine
+                .interlocks_of(self.path)
+                .filter(|(_, view)| view.spec.stage.forces_safe());
+            if let Some((name, _)) = interlocks.find(|(name, view)| {
+                view.state.forced.contains(self.path)
+                    || was_raised(&AlarmId::interlock_tripped(name))
+            }) {
                 return Some(format!("the interlock {name} wrote the safe value"));
             }
         }
-        let cause = if (is_safe || was_set_safe) && was_raised(&AlarmId::system(&Name::new("lease-loss").ok()?, &device)) {
+        let cause = if (is_safe || was_set_safe)
+            && was_raised(&AlarmId::system(&Name::new("lease-loss").ok()?, &device))
+        {
             "the owner wrote the safe value when it was losing its lease"
         } else if was_set_safe && self.spec.takeover == Takeover::Safe {
             "a takeover wrote the safe value"
@@ -124,9 +173,14 @@ impl<'a> VerifiedSetpoint<'a> {
             "the program changed it"
         } else if was_raised(&AlarmId::comm_fault(&self.device.segment, &device)) {
             "the device has had a communication fault since, so it may have restarted"
-        } else if outcome.and_then(ReconcileOutcome::actual).is_some_and(|found| actual.within(found, self.verify.tolerance)) {
+        } else if outcome
+            .and_then(ReconcileOutcome::actual)
+            .is_some_and(|found| actual.within(found, self.verify.tolerance))
+        {
             "the device already had this value at a takeover"
-        } else if matches!(outcome, Some(ReconcileOutcome::Unreadable)) && self.spec.takeover == Takeover::Reassert {
+        } else if matches!(outcome, Some(ReconcileOutcome::Unreadable))
+            && self.spec.takeover == Takeover::Reassert
+        {
             "the tag had no good value at a takeover, so the setpoint was not written again"
         } else {
             return None;
@@ -136,13 +190,17 @@ impl<'a> VerifiedSetpoint<'a> {
 
     /// A setpoint whose command has been evicted was verified long before any current sample.
     fn verified_at(&self) -> Timestamp {
-        let last_step = self.machine.command(&self.setpoint.command_id).and_then(|command| command.steps.last().map(|(_, at)| *at));
+        let last_step = self
+            .machine
+            .command(&self.setpoint.command_id)
+            .and_then(|command| command.steps.last().map(|(_, at)| *at));
         last_step.max(self.setpoint.time).unwrap_or_default()
     }
 }
 
 impl Readings<'_> {
-    /// Returns how the device differs from a tag's verified setpoint, according to this node's latest samples.
+    /// Returns how the device differs from a tag's verified setpoint, according to this node's
+    /// latest samples.
     #[must_use]
     pub fn setpoint_loss(&self, path: &TagPath) -> Option<SetpointLoss> {
         VerifiedSetpoint::of(self.machine, path)?.loss(|tag| Some(self.latest.get(tag)?.sample))

@@ -1,7 +1,8 @@
-//! One subscriber's pending changes: at most one entry per tag, and a count of the samples that it skipped.
+//! One subscriber's pending changes: at most one entry per tag, and a count of the samples that it
+//! skipped.
 //!
-//! A newer sample replaces a pending one, and the publisher never waits. Memory is therefore bounded by the number of tags, however slow
-//! the subscriber is.
+//! A newer sample replaces a pending one, and the publisher never waits. Memory is therefore
+//! bounded by the number of tags, however slow the subscriber is.
 
 use super::filter::Filter;
 use labkeeper_model::{NodeId, TagPath};
@@ -29,10 +30,19 @@ impl Subscription {
     /// Creates a subscription to the tags that `filter` selects.
     #[must_use]
     pub fn new(filter: Filter) -> Self {
-        Self { state: Mutex::new(State { filter, queue: vec![], queued: vec![], skipped: 0 }), wake: Notify::new() }
+        Self {
+            state: Mutex::new(State {
+                filter,
+                queue: vec![],
+                queued: vec![],
+                skipped: 0,
+            }),
+            wake: Notify::new(),
+        }
     }
 
-    /// Marks a tag as changed. This takes one lock. If the tag is already pending, it only increments a counter.
+    /// Marks a tag as changed. This takes one lock. If the tag is already pending, it only
+    /// increments a counter.
     pub(super) fn mark(&self, id: u32, path: &TagPath, origin: NodeId) {
         let mut state = self.state.lock();
         if !state.filter.matches(id, path, origin) {
@@ -74,7 +84,8 @@ impl Subscription {
         taken
     }
 
-    /// Returns the total number of samples that were replaced by newer ones before the subscriber took them.
+    /// Returns the total number of samples that were replaced by newer ones before the subscriber
+    /// took them.
     #[must_use]
     pub fn skipped(&self) -> u64 {
         self.state.lock().skipped

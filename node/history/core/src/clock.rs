@@ -1,7 +1,9 @@
-//! The recorder's clock. It runs on the boot clock, so it never jumps by itself, and it tracks the wall clock.
+//! The recorder's clock. It runs on the boot clock, so it never jumps by itself, and it tracks the
+//! wall clock.
 //!
-//! A small correction of the wall clock is slewed in gradually, so samples stay in the order in which they were taken. A step of more than
-//! a second is applied at once and reported, because the timestamps of the samples around it are uncertain.
+//! A small correction of the wall clock is slewed in gradually, so samples stay in the order in
+//! which they were taken. A step of more than a second is applied at once and reported, because the
+//! timestamps of the samples around it are uncertain.
 
 use labkeeper_model::{Moment, Timestamp};
 
@@ -31,7 +33,11 @@ impl RecorderClock {
     /// Creates a clock that starts at the wall clock's time.
     #[must_use]
     pub const fn new(at: Moment, wall: Timestamp) -> Self {
-        Self { at, time: wall, slew_ppm: 0 }
+        Self {
+            at,
+            time: wall,
+            slew_ppm: 0,
+        }
     }
 
     /// Returns the moment of the last synchronization with the wall clock.
@@ -43,8 +49,14 @@ impl RecorderClock {
     /// Returns the timestamp of a moment shortly before or after the last synchronization.
     #[must_use]
     pub fn time(&self, at: Moment) -> Timestamp {
-        let nanos = |later: Moment, earlier: Moment| i64::try_from(later.0.saturating_sub(earlier.0)).unwrap_or(i64::MAX);
-        let since = if at >= self.at { nanos(at, self.at) } else { -nanos(self.at, at) };
+        let nanos = |later: Moment, earlier: Moment| {
+            i64::try_from(later.0.saturating_sub(earlier.0)).unwrap_or(i64::MAX)
+        };
+        let since = if at >= self.at {
+            nanos(at, self.at)
+        } else {
+            -nanos(self.at, at)
+        };
         let corrected = since.saturating_add(since / 1_000_000 * self.slew_ppm);
         Timestamp(self.time.0.saturating_add(corrected))
     }
@@ -55,10 +67,17 @@ impl RecorderClock {
         let behind = wall.0.saturating_sub(time.0);
         if behind.abs() > STEP_NS {
             *self = Self::new(at, wall);
-            return Some(ClockStep { from: time, to: wall });
+            return Some(ClockStep {
+                from: time,
+                to: wall,
+            });
         }
         // Correct the offset within the next second, if the maximum slew rate allows it.
-        *self = Self { at, time, slew_ppm: (behind / 1_000).clamp(-SLEW_PPM_MAX, SLEW_PPM_MAX) };
+        *self = Self {
+            at,
+            time,
+            slew_ppm: (behind / 1_000).clamp(-SLEW_PPM_MAX, SLEW_PPM_MAX),
+        };
         None
     }
 }
@@ -79,25 +98,40 @@ mod tests {
         let mut last = clock.time(at(0));
         // The wall clock was set back by half a second, which is slewed in at 1%.
         for second in 1..=60 {
-            assert_eq!(clock.sync(at(second), Timestamp(second * SECOND - SECOND / 2)), None);
+            assert_eq!(
+                clock.sync(at(second), Timestamp(second * SECOND - SECOND / 2)),
+                None
+            );
             let now = clock.time(at(second));
             assert!(now.0 - last.0 >= SECOND * 99 / 100, "{second}");
             last = now;
         }
-        assert!((last.0 - (60 * SECOND - SECOND / 2)).abs() < SECOND / 1000, "{last:?}");
+        assert!(
+            (last.0 - (60 * SECOND - SECOND / 2)).abs() < SECOND / 1000,
+            "{last:?}"
+        );
     }
 
     #[test]
     fn step_is_applied_at_once_and_reported() {
         for wall in [3_600 * SECOND, -3_600 * SECOND] {
             let mut clock = RecorderClock::new(at(0), Timestamp(0));
-            assert_eq!(clock.sync(at(1), Timestamp(wall)), Some(ClockStep { from: Timestamp(SECOND), to: Timestamp(wall) }));
+            assert_eq!(
+                clock.sync(at(1), Timestamp(wall)),
+                Some(ClockStep {
+                    from: Timestamp(SECOND),
+                    to: Timestamp(wall)
+                })
+            );
             assert_eq!(clock.time(at(2)), Timestamp(wall + SECOND));
         }
     }
 
     #[test]
     fn moment_before_the_last_sync_has_an_earlier_timestamp() {
-        assert_eq!(RecorderClock::new(at(0), Timestamp(0)).time(at(-1)), Timestamp(-SECOND));
+        assert_eq!(
+            RecorderClock::new(at(0), Timestamp(0)).time(at(-1)),
+            Timestamp(-SECOND)
+        );
     }
 }

@@ -32,22 +32,40 @@ pub struct DayDigest {
 pub fn day_digests(files: &[StoredFile]) -> Vec<DayDigest> {
     let mut all: BTreeMap<(&str, i64), ChunkEnds> = BTreeMap::new();
     for file in files {
-        merge_longest(all.entry((&file.name.segment, file.name.day)).or_default(), &file.chunks);
+        merge_longest(
+            all.entry((&file.name.segment, file.name.day)).or_default(),
+            &file.chunks,
+        );
     }
     let crc32 = |chunks: &ChunkEnds| {
         let mut hasher = crc32fast::Hasher::new();
-        chunks.iter().flat_map(|((epoch, first), next)| [epoch.0, *first, *next]).for_each(|number| hasher.update(&number.to_le_bytes()));
+        chunks
+            .iter()
+            .flat_map(|((epoch, first), next)| [epoch.0, *first, *next])
+            .for_each(|number| hasher.update(&number.to_le_bytes()));
         hasher.finalize()
     };
-    all.into_iter().map(|((segment, day), chunks)| DayDigest { segment: segment.to_owned(), day, crc32: crc32(&chunks) }).collect()
+    all.into_iter()
+        .map(|((segment, day), chunks)| DayDigest {
+            segment: segment.to_owned(),
+            day,
+            crc32: crc32(&chunks),
+        })
+        .collect()
 }
 
 /// Returns the files of the days whose digests differ from another node's, newest first.
 #[must_use]
 pub fn differing_files(local: Vec<StoredFile>, peer_digests: &[DayDigest]) -> Vec<StoredFile> {
-    let differing_days: Vec<DayDigest> = day_digests(&local).into_iter().filter(|day| !peer_digests.contains(day)).collect();
-    let is_on_differing_day =
-        |file: &StoredFile| differing_days.iter().any(|day| day.segment == file.name.segment && day.day == file.name.day);
+    let differing_days: Vec<DayDigest> = day_digests(&local)
+        .into_iter()
+        .filter(|day| !peer_digests.contains(day))
+        .collect();
+    let is_on_differing_day = |file: &StoredFile| {
+        differing_days
+            .iter()
+            .any(|day| day.segment == file.name.segment && day.day == file.name.day)
+    };
     let mut files: Vec<StoredFile> = local.into_iter().filter(is_on_differing_day).collect();
     files.sort_by_key(|file| std::cmp::Reverse(file.name.day));
     files
@@ -64,7 +82,9 @@ pub fn merge_longest(all: &mut ChunkEnds, more: &ChunkEnds) {
 /// Returns whether `file` has a chunk that is absent from `known` or shorter there.
 #[must_use]
 pub fn has_new_records(file: &StoredFile, known: &ChunkEnds) -> bool {
-    file.chunks.iter().any(|(key, next)| known.get(key).is_none_or(|known_next| known_next < next))
+    file.chunks
+        .iter()
+        .any(|(key, next)| known.get(key).is_none_or(|known_next| known_next < next))
 }
 
 #[cfg(test)]
@@ -72,25 +92,53 @@ mod tests {
     use super::*;
 
     fn stored(day: i64, number: u64, chunks: &[(Epoch, u64, u64)]) -> StoredFile {
-        let name = FileName { segment: "cryo".into(), day, number };
-        StoredFile { name, bytes: 1, chunks: chunks.iter().map(|(epoch, first, next)| ((*epoch, *first), *next)).collect() }
+        let name = FileName {
+            segment: "cryo".into(),
+            day,
+            number,
+        };
+        StoredFile {
+            name,
+            bytes: 1,
+            chunks: chunks
+                .iter()
+                .map(|(epoch, first, next)| ((*epoch, *first), *next))
+                .collect(),
+        }
     }
 
     #[test]
     fn day_digest_does_not_depend_on_the_split_into_files() {
         let merged = [stored(5, 9, &[(Epoch(7), 0, 3), (Epoch(7), 3, 8)])];
-        let parts = vec![stored(5, 1, &[(Epoch(7), 0, 3)]), stored(5, 2, &[(Epoch(7), 3, 6)]), stored(5, 3, &[(Epoch(7), 3, 8)])];
+        let parts = vec![
+            stored(5, 1, &[(Epoch(7), 0, 3)]),
+            stored(5, 2, &[(Epoch(7), 3, 6)]),
+            stored(5, 3, &[(Epoch(7), 3, 8)]),
+        ];
         assert_eq!(day_digests(&merged), day_digests(&parts));
         assert_eq!(differing_files(parts.clone(), &day_digests(&merged)), []);
         let newer = [parts, vec![stored(6, 4, &[(Epoch(8), 0, 1)])]].concat();
-        assert_eq!(differing_files(newer.clone(), &day_digests(&merged)).iter().map(|file| file.name.number).collect::<Vec<_>>(), [4]);
-        assert_eq!(differing_files(newer, &[]).first().map(|file| file.name.day), Some(6), "the newest file comes first");
+        assert_eq!(
+            differing_files(newer.clone(), &day_digests(&merged))
+                .iter()
+                .map(|file| file.name.number)
+                .collect::<Vec<_>>(),
+            [4]
+        );
+        assert_eq!(
+            differing_files(newer, &[])
+                .first()
+                .map(|file| file.name.day),
+            Some(6),
+            "the newest file comes first"
+        );
     }
 
     #[test]
     fn file_is_fetched_only_if_it_has_new_records() {
         let local = ChunkEnds::from([((Epoch(7), 0), 3), ((Epoch(7), 3), 6)]);
-        let is_needed = |chunks: &[(Epoch, u64, u64)]| has_new_records(&stored(5, 1, chunks), &local);
+        let is_needed =
+            |chunks: &[(Epoch, u64, u64)]| has_new_records(&stored(5, 1, chunks), &local);
         assert_eq!(
             [
                 is_needed(&[(Epoch(7), 0, 3), (Epoch(7), 3, 5)]),

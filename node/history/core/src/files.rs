@@ -5,7 +5,8 @@
 //!   hours/cryo.2026-12-06.7.parquet         named after the first day of a 32-day period
 //! ```
 //!
-//! Each file's footer describes its contents. There is no separate index that could disagree with the files.
+//! Each file's footer describes its contents. There is no separate index that could disagree with
+//! the files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,8 +15,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// A day, in milliseconds.
 pub const DAY_MS: i64 = 86_400_000;
-/// Target size of a merged file. A node holds this much in memory while it merges, and a slow disk needs a tenth of a second to open such a
-/// file.
+/// Target size of a merged file. A node holds this much in memory while it merges, and a slow disk
+/// needs a tenth of a second to open such a file.
 const FULL_BYTES: u64 = 32 * 1024 * 1024;
 /// The files of a day are merged this long after its end, so that late data has arrived.
 const MERGE_DELAY_MS: i64 = 3_600_000;
@@ -73,7 +74,13 @@ impl fmt::Display for FileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let since = Duration::from_secs(u64::try_from(self.day).unwrap_or(0) * 86_400);
         let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + since).to_string();
-        write!(f, "{}.{}.{}.parquet", self.segment, time.split('T').next().unwrap_or_default(), self.number)
+        write!(
+            f,
+            "{}.{}.{}.parquet",
+            self.segment,
+            time.split('T').next().unwrap_or_default(),
+            self.number
+        )
     }
 }
 
@@ -85,7 +92,11 @@ impl FileName {
         let (segment, day) = rest.rsplit_once('.')?;
         let time = humantime::parse_rfc3339(&format!("{day}T00:00:00Z")).ok()?;
         let day = i64::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_secs() / 86_400).ok()?;
-        let name = Self { segment: segment.to_owned(), day, number: number.parse().ok()? };
+        let name = Self {
+            segment: segment.to_owned(),
+            day,
+            number: number.parse().ok()?,
+        };
         (name.to_string() == text).then_some(name)
     }
 }
@@ -99,23 +110,36 @@ pub const fn is_day_closed(day: i64, now_ms: i64) -> bool {
     now_ms >= (day + 1) * DAY_MS + MERGE_DELAY_MS
 }
 
-/// Returns the next group of small files to merge, all of one segment and period. A group is due when the period is closed and no import
-/// into it is in progress, or when the files add up to the target size.
+/// Returns the next group of small files to merge, all of one segment and period. A group is due
+/// when the period is closed and no import into it is in progress, or when the files add up to the
+/// target size.
 #[must_use]
-pub fn files_to_merge(files: &Files, tier: Tier, now_ms: i64, importing: &SegmentDays) -> Option<Vec<FileName>> {
+pub fn files_to_merge(
+    files: &Files,
+    tier: Tier,
+    now_ms: i64,
+    importing: &SegmentDays,
+) -> Option<Vec<FileName>> {
     let mut days: BTreeMap<(&str, i64), Vec<(&FileName, u64)>> = BTreeMap::new();
     for (name, bytes) in files.iter().filter(|(_, bytes)| **bytes < FULL_BYTES / 2) {
-        days.entry((&name.segment, name.day)).or_default().push((name, *bytes));
+        days.entry((&name.segment, name.day))
+            .or_default()
+            .push((name, *bytes));
     }
     days.into_iter().find_map(|((segment, day), small)| {
-        let is_closed = is_day_closed(day + tier.days() - 1, now_ms) && !importing.contains(&(segment.to_owned(), day));
+        let is_closed = is_day_closed(day + tier.days() - 1, now_ms)
+            && !importing.contains(&(segment.to_owned(), day));
         let mut bytes = 0;
         let mut fits = |(_, size): &(&FileName, u64)| {
             let fits = bytes < FULL_BYTES;
             bytes += if fits { *size } else { 0 };
             fits
         };
-        let group: Vec<FileName> = small.into_iter().take_while(&mut fits).map(|(name, _)| name.clone()).collect();
+        let group: Vec<FileName> = small
+            .into_iter()
+            .take_while(&mut fits)
+            .map(|(name, _)| name.clone())
+            .collect();
         (group.len() > 1 && (is_closed || bytes >= FULL_BYTES)).then_some(group)
     })
 }
@@ -126,19 +150,30 @@ pub fn oldest_retained_day(now_ms: i64, retention: Duration) -> i64 {
     day_of(now_ms.saturating_sub(i64::try_from(retention.as_millis()).unwrap_or(i64::MAX)))
 }
 
-/// Returns the files to delete: those older than the retention period, and then the oldest until the rest fits into `bytes_max`.
+/// Returns the files to delete: those older than the retention period, and then the oldest until
+/// the rest fits into `bytes_max`.
 #[must_use]
-pub fn files_to_delete(files: &Files, now_ms: i64, retention: Duration, bytes_max: u64) -> Vec<FileName> {
+pub fn files_to_delete(
+    files: &Files,
+    now_ms: i64,
+    retention: Duration,
+    bytes_max: u64,
+) -> Vec<FileName> {
     let oldest_day = oldest_retained_day(now_ms, retention);
     let mut bytes: u64 = files.values().sum();
-    let mut by_day: Vec<(&FileName, u64)> = files.iter().map(|(name, bytes)| (name, *bytes)).collect();
+    let mut by_day: Vec<(&FileName, u64)> =
+        files.iter().map(|(name, bytes)| (name, *bytes)).collect();
     by_day.sort_by_key(|(name, _)| (name.day, name.number));
     let should_delete = |(name, size): &(&FileName, u64)| {
         let should_delete = name.day < oldest_day || bytes > bytes_max;
         bytes -= if should_delete { *size } else { 0 };
         should_delete
     };
-    by_day.into_iter().take_while(should_delete).map(|(name, _)| name.clone()).collect()
+    by_day
+        .into_iter()
+        .take_while(should_delete)
+        .map(|(name, _)| name.clone())
+        .collect()
 }
 
 #[cfg(test)]
@@ -146,7 +181,11 @@ mod tests {
     use super::*;
 
     fn name(segment: &str, day: i64, number: u64) -> FileName {
-        FileName { segment: segment.to_owned(), day, number }
+        FileName {
+            segment: segment.to_owned(),
+            day,
+            number,
+        }
     }
 
     #[test]
@@ -154,16 +193,23 @@ mod tests {
         let name = name("hall-2.north_west", 20_804, 7);
         assert_eq!(name.to_string(), "hall-2.north_west.2026-12-17.7.parquet");
         assert_eq!(FileName::parse(&name.to_string()), Some(name));
-        for other in
-            ["export.parquet", "cryo.2026-12-17.07.parquet", "cryo.2026-13-17.7.parquet", "cryo.2026-12-17.7.parquet.tmp", ".parquet"]
-        {
+        for other in [
+            "export.parquet",
+            "cryo.2026-12-17.07.parquet",
+            "cryo.2026-13-17.7.parquet",
+            "cryo.2026-12-17.7.parquet.tmp",
+            ".parquet",
+        ] {
             assert_eq!(FileName::parse(other), None, "{other}");
         }
     }
 
     #[test]
     fn files_are_merged_when_the_day_is_closed_or_they_are_large() {
-        let files: Files = (0..40).map(|number| (name("cryo", 9, number), 1_000_000)).chain([(name("hall", 9, 1), 5)]).collect();
+        let files: Files = (0..40)
+            .map(|number| (name("cryo", 9, number), 1_000_000))
+            .chain([(name("hall", 9, 1), 5)])
+            .collect();
         let end_of_day = 10 * DAY_MS - 1;
         let no_imports = SegmentDays::new();
         let importing = SegmentDays::from([("cryo".into(), 9)]);
@@ -172,23 +218,66 @@ mod tests {
             Some(34),
             "enough files to reach 32 MiB"
         );
-        let few: Files = files.into_iter().filter(|(name, _)| name.number < 5).collect();
-        assert_eq!(files_to_merge(&few, Tier::Samples, end_of_day, &no_imports), None);
-        assert_eq!(files_to_merge(&few, Tier::Samples, 10 * DAY_MS + MERGE_DELAY_MS, &no_imports).map(|group| group.len()), Some(5));
+        let few: Files = files
+            .into_iter()
+            .filter(|(name, _)| name.number < 5)
+            .collect();
         assert_eq!(
-            files_to_merge(&few, Tier::Samples, 10 * DAY_MS + MERGE_DELAY_MS, &importing),
+            files_to_merge(&few, Tier::Samples, end_of_day, &no_imports),
+            None
+        );
+        assert_eq!(
+            files_to_merge(
+                &few,
+                Tier::Samples,
+                10 * DAY_MS + MERGE_DELAY_MS,
+                &no_imports
+            )
+            .map(|group| group.len()),
+            Some(5)
+        );
+        assert_eq!(
+            files_to_merge(
+                &few,
+                Tier::Samples,
+                10 * DAY_MS + MERGE_DELAY_MS,
+                &importing
+            ),
             None,
             "an import into that day is in progress"
         );
-        assert_eq!(files_to_merge(&few, Tier::Hours, 10 * DAY_MS + MERGE_DELAY_MS, &no_imports), None, "the 32-day period has not ended");
-        let one = Files::from([(name("cryo", 9, 41), 5_000_000), (name("cryo", 9, 42), FULL_BYTES)]);
-        assert_eq!(files_to_merge(&one, Tier::Samples, i64::MAX, &no_imports), None, "a large file is not merged with a single small one");
+        assert_eq!(
+            files_to_merge(&few, Tier::Hours, 10 * DAY_MS + MERGE_DELAY_MS, &no_imports),
+            None,
+            "the 32-day period has not ended"
+        );
+        let one = Files::from([
+            (name("cryo", 9, 41), 5_000_000),
+            (name("cryo", 9, 42), FULL_BYTES),
+        ]);
+        assert_eq!(
+            files_to_merge(&one, Tier::Samples, i64::MAX, &no_imports),
+            None,
+            "a large file is not merged with a single small one"
+        );
     }
 
     #[test]
     fn oldest_files_are_deleted_first_across_segments() {
-        let files = Files::from([(name("cryo", 5, 1), 10), (name("cryo", 8, 2), 10), (name("hall", 6, 1), 10), (name("hall", 9, 2), 10)]);
-        let deleted = |keep_days: u64, bytes| files_to_delete(&files, 10 * DAY_MS, Duration::from_secs(keep_days * 86_400), bytes);
+        let files = Files::from([
+            (name("cryo", 5, 1), 10),
+            (name("cryo", 8, 2), 10),
+            (name("hall", 6, 1), 10),
+            (name("hall", 9, 2), 10),
+        ]);
+        let deleted = |keep_days: u64, bytes| {
+            files_to_delete(
+                &files,
+                10 * DAY_MS,
+                Duration::from_secs(keep_days * 86_400),
+                bytes,
+            )
+        };
         assert_eq!(deleted(4, 100), [name("cryo", 5, 1)]);
         assert_eq!(deleted(400, 25), [name("cryo", 5, 1), name("hall", 6, 1)]);
         assert_eq!(deleted(400, 40), []);

@@ -1,5 +1,6 @@
-//! The text in the footer of a history file. It lists the nodes that recorded the samples, the periods that the samples cover, and the rows
-//! of each tag. The format is stable, because later versions and people read it.
+//! The text in the footer of a history file. It lists the nodes that recorded the samples, the
+//! periods that the samples cover, and the rows of each tag. The format is stable, because later
+//! versions and people read it.
 //!
 //! ```text
 //!   data   48213  2774893201                        number of bytes before the footer, and their CRC-32
@@ -13,7 +14,8 @@
 //!                                                         tag lines are in row order
 //! ```
 //!
-//! Fields are separated by tabs. A later version may add lines with a new keyword, or append fields to a line.
+//! Fields are separated by tabs. A later version may add lines with a new keyword, or append fields
+//! to a line.
 
 use crate::gap::GapReason;
 use crate::record::Loss;
@@ -35,7 +37,8 @@ pub struct FileFooter {
     pub tables: Vec<FooterTable>,
     /// The chunks in the file, each with its table index.
     pub chunks: Vec<(usize, ChunkSpan)>,
-    /// The tag lines, unparsed. With 10,000 tags, parsing all of them takes longer than finding one.
+    /// The tag lines, unparsed. With 10,000 tags, parsing all of them takes longer than finding
+    /// one.
     tags: String,
 }
 
@@ -72,7 +75,9 @@ impl TagRows<'_> {
 
     /// Returns the indices of the tables under which the tag was recorded.
     pub fn tables(&self) -> impl Iterator<Item = usize> {
-        self.tables.split(',').filter_map(|number| number.parse().ok())
+        self.tables
+            .split(',')
+            .filter_map(|number| number.parse().ok())
     }
 }
 
@@ -80,27 +85,55 @@ impl FileFooter {
     /// Creates a footer without tags.
     #[must_use]
     pub fn new(tables: Vec<FooterTable>, chunks: Vec<(usize, ChunkSpan)>) -> Self {
-        Self { tables, chunks, ..Self::default() }
+        Self {
+            tables,
+            chunks,
+            ..Self::default()
+        }
     }
 
     /// Returns a footer without tags for a file that is derived from this one, such as its rollups.
     #[must_use]
     pub fn derived(&self) -> Self {
-        Self::new(self.tables.clone(), self.chunks.iter().map(|(table, span)| (*table, span.without_block_ends())).collect())
+        Self::new(
+            self.tables.clone(),
+            self.chunks
+                .iter()
+                .map(|(table, span)| (*table, span.without_block_ends()))
+                .collect(),
+        )
     }
 
     /// Appends a tag line. Its rows follow those of the previous tag.
-    pub fn add_tag(&mut self, tag: &str, (unit, kind, every_ms): (&str, &str, u32), rows: usize, tables: impl IntoIterator<Item = usize>) {
+    pub fn add_tag(
+        &mut self,
+        tag: &str,
+        (unit, kind, every_ms): (&str, &str, u32),
+        rows: usize,
+        tables: impl IntoIterator<Item = usize>,
+    ) {
         let tables: Vec<String> = tables.into_iter().map(|table| table.to_string()).collect();
-        let every = if every_ms > 0 { format!("\t{every_ms}") } else { String::new() };
+        let every = if every_ms > 0 {
+            format!("\t{every_ms}")
+        } else {
+            String::new()
+        };
         // Writing into a String cannot fail.
-        let _ = writeln!(self.tags, "tag\t{rows}\t{}\t{kind}\t{tag}\t{}{every}", tables.join(","), escape(unit));
+        let _ = writeln!(
+            self.tags,
+            "tag\t{rows}\t{}\t{kind}\t{tag}\t{}{every}",
+            tables.join(","),
+            escape(unit)
+        );
     }
 
     /// Returns the tag lines of `self` combined with all other fields of `other`.
     #[must_use]
     pub fn with_metadata_of(self, other: Self) -> Self {
-        Self { tags: self.tags, ..other }
+        Self {
+            tags: self.tags,
+            ..other
+        }
     }
 
     /// Returns the tag lines in row order.
@@ -111,15 +144,32 @@ impl FileFooter {
             let count: usize = fields.next()?.parse().ok()?;
             let rows = from..from + count;
             from = rows.end;
-            let (tables, kind, tag, unit) = (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
-            let every_ms = fields.next().and_then(|every| every.parse().ok()).unwrap_or(0);
-            Some(TagRows { tag, unit: unescape(unit), kind, every_ms, rows, tables })
+            let (tables, kind, tag, unit) = (
+                fields.next()?,
+                fields.next()?,
+                fields.next()?,
+                fields.next()?,
+            );
+            let every_ms = fields
+                .next()
+                .and_then(|every| every.parse().ok())
+                .unwrap_or(0);
+            Some(TagRows {
+                tag,
+                unit: unescape(unit),
+                kind,
+                every_ms,
+                rows,
+                tables,
+            })
         })
     }
 
     #[must_use]
     pub fn to_text(&self) -> String {
-        let mut text = self.data.map_or_else(String::new, |(bytes, crc32)| format!("data\t{bytes}\t{crc32}\n"));
+        let mut text = self.data.map_or_else(String::new, |(bytes, crc32)| {
+            format!("data\t{bytes}\t{crc32}\n")
+        });
         if let Some((from, bytes)) = self.rollups {
             let _ = writeln!(text, "sums\t{from}\t{bytes}");
         }
@@ -129,11 +179,39 @@ impl FileFooter {
         for FooterTable { node, cause } in &self.tables {
             let _ = writeln!(text, "table\t{}\t{}", escape(node), escape(cause));
         }
-        for (table, ChunkSpan { epoch, first, next, from_ms, to_ms, losses, block_ends }) in &self.chunks {
-            let _ = writeln!(text, "chunk\t{table}\t{epoch}\t{first}\t{next}\t{from_ms}\t{to_ms}");
-            for Loss { from_ms, to_ms, reason, samples, tag } in losses {
-                let tag = tag.as_ref().map_or_else(String::new, |tag| format!("\t{tag}"));
-                let _ = writeln!(text, "loss\t{from_ms}\t{to_ms}\t{}\t{samples}{tag}", reason.as_str());
+        for (
+            table,
+            ChunkSpan {
+                epoch,
+                first,
+                next,
+                from_ms,
+                to_ms,
+                losses,
+                block_ends,
+            },
+        ) in &self.chunks
+        {
+            let _ = writeln!(
+                text,
+                "chunk\t{table}\t{epoch}\t{first}\t{next}\t{from_ms}\t{to_ms}"
+            );
+            for Loss {
+                from_ms,
+                to_ms,
+                reason,
+                samples,
+                tag,
+            } in losses
+            {
+                let tag = tag
+                    .as_ref()
+                    .map_or_else(String::new, |tag| format!("\t{tag}"));
+                let _ = writeln!(
+                    text,
+                    "loss\t{from_ms}\t{to_ms}\t{}\t{samples}{tag}",
+                    reason.as_str()
+                );
             }
             block_ends.write_lines(&mut text);
         }
@@ -148,11 +226,20 @@ impl FileFooter {
         for line in text[..tags].lines() {
             let fields: Vec<&str> = line.split('\t').collect();
             match fields[..] {
-                ["data", bytes, crc32, ..] => footer.data = Some((bytes.parse().ok()?, crc32.parse().ok()?)),
-                ["sums", from, bytes, ..] => footer.rollups = Some((from.parse().ok()?, bytes.parse().ok()?)),
-                ["origins", from, bytes, ..] => footer.origins = Some((from.parse().ok()?, bytes.parse().ok()?)),
+                ["data", bytes, crc32, ..] => {
+                    footer.data = Some((bytes.parse().ok()?, crc32.parse().ok()?))
+                }
+                ["sums", from, bytes, ..] => {
+                    footer.rollups = Some((from.parse().ok()?, bytes.parse().ok()?))
+                }
+                ["origins", from, bytes, ..] => {
+                    footer.origins = Some((from.parse().ok()?, bytes.parse().ok()?))
+                }
                 ["table", node, cause, ..] => {
-                    footer.tables.push(FooterTable { node: unescape(node).into_owned(), cause: unescape(cause).into_owned() });
+                    footer.tables.push(FooterTable {
+                        node: unescape(node).into_owned(),
+                        cause: unescape(cause).into_owned(),
+                    });
                 }
                 ["chunk", table, epoch, first, next, from_ms, to_ms, ..] => {
                     let span = ChunkSpan {
@@ -168,23 +255,40 @@ impl FileFooter {
                 ["loss", from_ms, to_ms, reason, samples, ..] => {
                     let reason = GapReason::from_keyword(reason);
                     let tag = fields.get(5).map(|tag| (*tag).to_owned());
-                    let loss =
-                        Loss { from_ms: from_ms.parse().ok()?, to_ms: to_ms.parse().ok()?, reason, samples: samples.parse().ok()?, tag };
+                    let loss = Loss {
+                        from_ms: from_ms.parse().ok()?,
+                        to_ms: to_ms.parse().ok()?,
+                        reason,
+                        samples: samples.parse().ok()?,
+                        tag,
+                    };
                     footer.chunks.last_mut()?.1.losses.push(loss);
                 }
-                ["ends", tags, ends, ..] => footer.chunks.last_mut()?.1.block_ends.read_line(tags, ends)?,
+                ["ends", tags, ends, ..] => footer
+                    .chunks
+                    .last_mut()?
+                    .1
+                    .block_ends
+                    .read_line(tags, ends)?,
                 _ => {}
             }
         }
         text[tags..].clone_into(&mut footer.tags);
-        let is_valid = !footer.chunks.is_empty() && footer.chunks.iter().all(|(table, _)| *table < footer.tables.len());
+        let is_valid = !footer.chunks.is_empty()
+            && footer
+                .chunks
+                .iter()
+                .all(|(table, _)| *table < footer.tables.len());
         is_valid.then_some(footer)
     }
 }
 
 /// Escapes backslashes, tabs and line breaks.
 fn escape(text: &str) -> String {
-    text.replace('\\', "\\\\").replace('\t', "\\t").replace('\n', "\\n").replace('\r', "\\r")
+    text.replace('\\', "\\\\")
+        .replace('\t', "\\t")
+        .replace('\n', "\\n")
+        .replace('\r', "\\r")
 }
 
 fn unescape(text: &str) -> Cow<'_, str> {
@@ -214,11 +318,31 @@ mod tests {
 
     #[test]
     fn footer_text_format_is_stable() {
-        let losses = vec![Loss { from_ms: 5, to_ms: 6, reason: GapReason::Disk, samples: 9, tag: None }];
-        let table = FooterTable { node: "lab-a".into(), cause: "the owner's session ran out".into() };
+        let losses = vec![Loss {
+            from_ms: 5,
+            to_ms: 6,
+            reason: GapReason::Disk,
+            samples: 9,
+            tag: None,
+        }];
+        let table = FooterTable {
+            node: "lab-a".into(),
+            cause: "the owner's session ran out".into(),
+        };
         let mut footer = FileFooter::new(
             vec![table],
-            vec![(0, ChunkSpan { epoch: Epoch(7), first: 12, next: 18, from_ms: 1, to_ms: 9, losses, ..ChunkSpan::default() })],
+            vec![(
+                0,
+                ChunkSpan {
+                    epoch: Epoch(7),
+                    first: 12,
+                    next: 18,
+                    from_ms: 1,
+                    to_ms: 9,
+                    losses,
+                    ..ChunkSpan::default()
+                },
+            )],
         );
         footer.add_tag("chiller-1/outlet", ("°C", "f32", 0), 600, [0]);
         footer.data = Some((48_213, 2_774_893_201));
@@ -227,23 +351,56 @@ mod tests {
                     tag\t600\t0\tf32\tchiller-1/outlet\t°C\n";
         assert_eq!(footer.to_text(), text);
         assert_eq!(FileFooter::from_text(text).as_ref(), Some(&footer));
-        let later = text.replace("\t9\nloss", "\tmore\nloss").replace("table", "sort\tby time\ntable");
-        assert_eq!(FileFooter::from_text(&later).map(|footer| footer.chunks.len()), None, "a timestamp that is not a number is rejected");
-        let later = text.replace("\t9\nloss", "\t9\tmore\nloss").replace("table", "sort\tby time\ntable");
-        assert_eq!(FileFooter::from_text(&later), Some(footer), "additions of a later version are ignored");
+        let later = text
+            .replace("\t9\nloss", "\tmore\nloss")
+            .replace("table", "sort\tby time\ntable");
+        assert_eq!(
+            FileFooter::from_text(&later).map(|footer| footer.chunks.len()),
+            None,
+            "a timestamp that is not a number is rejected"
+        );
+        let later = text
+            .replace("\t9\nloss", "\t9\tmore\nloss")
+            .replace("table", "sort\tby time\ntable");
+        assert_eq!(
+            FileFooter::from_text(&later),
+            Some(footer),
+            "additions of a later version are ignored"
+        );
         assert_eq!(FileFooter::from_text("made by somebody else"), None);
         let mut footer = FileFooter::from_text(text).expect("a valid footer");
         footer.add_tag("chiller-1/inlet", ("K", "f32", 60_000), 5, [0]);
-        assert_eq!(footer.to_text(), format!("{text}tag\t5\t0\tf32\tchiller-1/inlet\tK\t60000\n"));
-        assert_eq!(footer.tags().map(|tag| tag.every_ms).collect::<Vec<_>>(), [0, 60_000], "earlier versions wrote no sample interval");
+        assert_eq!(
+            footer.to_text(),
+            format!("{text}tag\t5\t0\tf32\tchiller-1/inlet\tK\t60000\n")
+        );
+        assert_eq!(
+            footer.tags().map(|tag| tag.every_ms).collect::<Vec<_>>(),
+            [0, 60_000],
+            "earlier versions wrote no sample interval"
+        );
         let of_one_tag = text.replace("disk\t9", "overload\t9\tchiller-1/outlet");
-        assert_eq!(FileFooter::from_text(&of_one_tag).expect("a valid footer").to_text(), of_one_tag);
+        assert_eq!(
+            FileFooter::from_text(&of_one_tag)
+                .expect("a valid footer")
+                .to_text(),
+            of_one_tag
+        );
         let with_blocks = text.replace("\ntag", "\nends\tadc/a,adc/b\t13:2,15:8\ntag");
         let footer = FileFooter::from_text(&with_blocks).expect("a valid footer");
-        assert_eq!((footer.chunks[0].1.block_ends.last_before("adc/b", 15), footer.to_text()), (Some(2), with_blocks));
+        assert_eq!(
+            (
+                footer.chunks[0].1.block_ends.last_before("adc/b", 15),
+                footer.to_text()
+            ),
+            (Some(2), with_blocks)
+        );
         let merged = text.replace("table", "origins\t45120\t1143\ntable");
         let footer = FileFooter::from_text(&merged).expect("a valid footer");
-        assert_eq!((footer.origins, footer.to_text()), (Some((45_120, 1_143)), merged));
+        assert_eq!(
+            (footer.origins, footer.to_text()),
+            (Some((45_120, 1_143)), merged)
+        );
     }
 
     proptest! {

@@ -1,12 +1,14 @@
-//! The head: recent history in memory. It is organized by tag, so a query for one tag does not touch the others.
+//! The head: recent history in memory. It is organized by tag, so a query for one tag does not
+//! touch the others.
 //!
 //! ```text
 //!   segment ─► (epoch, first record) ─► chunk ─► tag ─► packed samples: time, quality, value
 //! ```
 //!
-//! Everything in the head is also on disk, in the journal records that each chunk points to. No data is visible before it is on disk. A
-//! finished chunk is flushed to its own file. When memory is full, whole chunks are evicted, oldest first. Chunks that have not been
-//! flushed are evicted last.
+//! Everything in the head is also on disk, in the journal records that each chunk points to. No
+//! data is visible before it is on disk. A finished chunk is flushed to its own file. When memory
+//! is full, whole chunks are evicted, oldest first. Chunks that have not been flushed are evicted
+//! last.
 
 use crate::StreamId;
 use crate::files::{SegmentDays, day_of};
@@ -21,8 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Memory is measured as weight, in packed samples. `RECORD_WEIGHT` is the weight of a record's location plus its overhead on disk.
-/// `TAG_WEIGHT` is the weight of a tag's columns in a chunk.
+/// Memory is measured as weight, in packed samples. `RECORD_WEIGHT` is the weight of a record's
+/// location plus its overhead on disk. `TAG_WEIGHT` is the weight of a tag's columns in a chunk.
 const RECORD_WEIGHT: usize = 8;
 const TAG_WEIGHT: usize = 10;
 
@@ -49,7 +51,8 @@ pub enum RecordOrder {
 }
 
 impl RecordOrder {
-    /// Classifies a record. `expected` is the next record number of its stream, or `None` if the stream is unknown.
+    /// Classifies a record. `expected` is the next record number of its stream, or `None` if the
+    /// stream is unknown.
     #[must_use]
     pub fn of(record: &Record, expected: Option<u64>) -> Self {
         match expected {
@@ -61,13 +64,16 @@ impl RecordOrder {
     }
 }
 
-/// A stream is considered ended if it has no record for this long and a later owner has started. More of its records may still arrive.
+/// A stream is considered ended if it has no record for this long and a later owner has started.
+/// More of its records may still arrive.
 const ENDED_MS: i64 = 10_000;
-/// A longer pause between two streams suggests that this node has missed records, because a takeover needs only a few seconds.
+/// A longer pause between two streams suggests that this node has missed records, because a
+/// takeover needs only a few seconds.
 const TAKEOVER_MS_MAX: i64 = 15_000;
-/// A segment is abandoned if it has no record for this many milliseconds (the length of a chunk) and the journal has advanced by more than
-/// this many files of 8 MiB. Such a segment was imported once or was removed from the configuration. Its last chunk would otherwise pin all
-/// later journal files forever.
+/// A segment is abandoned if it has no record for this many milliseconds (the length of a chunk)
+/// and the journal has advanced by more than this many files of 8 MiB. Such a segment was imported
+/// once or was removed from the configuration. Its last chunk would otherwise pin all later journal
+/// files forever.
 const ABANDONED_AFTER: (i64, u64) = (600_000, 8);
 
 /// Several minutes of one stream.
@@ -79,7 +85,8 @@ pub struct Chunk {
     pub span: ChunkSpan,
     /// The journal location of each record, in order.
     pub locations: Vec<RecordLocation>,
-    /// The rows are boxed because tags are added almost in order, which leaves half of the map's slots empty.
+    /// The rows are boxed because tags are added almost in order, which leaves half of the map's
+    /// slots empty.
     columns: BTreeMap<u32, Box<PackedRows>>,
     weight: usize,
     /// The record number after the last record that has been flushed to a file.
@@ -92,7 +99,8 @@ pub struct Chunk {
 #[derive(Debug)]
 pub struct TagTable {
     pub header: ChunkHeader,
-    /// The positions of the header's tags, sorted by name. If a name occurs twice, its last position counts.
+    /// The positions of the header's tags, sorted by name. If a name occurs twice, its last
+    /// position counts.
     index: Vec<usize>,
 }
 
@@ -106,7 +114,10 @@ impl TagTable {
 
     fn find(&self, tag: &str) -> Option<&TagHeader> {
         let tags = &self.header.tags;
-        let found = self.index.binary_search_by_key(&tag, |position| &tags[*position].tag).ok()?;
+        let found = self
+            .index
+            .binary_search_by_key(&tag, |position| &tags[*position].tag)
+            .ok()?;
         Some(&tags[self.index[found]])
     }
 }
@@ -118,16 +129,25 @@ impl Chunk {
         self.table.find(tag)
     }
 
-    /// Returns the header entry and the unpacked samples of a tag, or `None` if the tag was not recorded in this chunk.
+    /// Returns the header entry and the unpacked samples of a tag, or `None` if the tag was not
+    /// recorded in this chunk.
     #[must_use]
     pub fn tag(&self, tag: &str) -> Option<(&TagHeader, Rows)> {
         let header = self.tag_header(tag)?;
-        Some((header, self.columns.get(&header.number).map(|rows| rows.unpack()).unwrap_or_default()))
+        Some((
+            header,
+            self.columns
+                .get(&header.number)
+                .map(|rows| rows.unpack())
+                .unwrap_or_default(),
+        ))
     }
 
     /// Returns whether a tag has a sample at one of the given times.
     pub(crate) fn has_sample_at(&self, tag: &str, times_ms: &BTreeSet<i64>) -> bool {
-        self.tag_header(tag).and_then(|header| self.columns.get(&header.number)).is_some_and(|rows| rows.has_any_time(times_ms))
+        self.tag_header(tag)
+            .and_then(|header| self.columns.get(&header.number))
+            .is_some_and(|rows| rows.has_any_time(times_ms))
     }
 
     /// Returns whether at least part of the chunk has been flushed.
@@ -142,12 +162,17 @@ impl Chunk {
 
     /// Returns the journal file and offset of the last record.
     fn last_location(&self) -> Option<(u64, u32)> {
-        self.locations.last().map(|location| (location.file, location.offset))
+        self.locations
+            .last()
+            .map(|location| (location.file, location.offset))
     }
 
     /// Returns all tags with their unpacked samples, sorted by name.
     pub fn tags(&self) -> impl Iterator<Item = (&TagHeader, Rows)> {
-        self.table.index.iter().filter_map(|position| self.tag(&self.table.header.tags[*position].tag))
+        self.table
+            .index
+            .iter()
+            .filter_map(|position| self.tag(&self.table.header.tags[*position].tag))
     }
 }
 
@@ -158,7 +183,8 @@ pub type Chunks = BTreeMap<(Epoch, u64), Arc<Chunk>>;
 #[derive(Debug, Default)]
 pub struct Head {
     segments: BTreeMap<String, Chunks>,
-    /// The next record number of every stream seen so far. It outlives eviction, so that evicted records are not fetched again.
+    /// The next record number of every stream seen so far. It outlives eviction, so that evicted
+    /// records are not fetched again.
     expected: BTreeMap<StreamId, u64>,
     /// For each segment, the key of the newest chunk that has more records in files than in memory.
     newest_file_only: BTreeMap<String, (Epoch, u64)>,
@@ -171,25 +197,40 @@ pub struct Head {
 }
 
 impl Head {
-    /// Sets the arrival time of the records that are appended next. Records that are replayed at startup count as older.
+    /// Sets the arrival time of the records that are appended next. Records that are replayed at
+    /// startup count as older.
     pub const fn set_time(&mut self, now_ms: i64) {
         self.now_ms = now_ms;
     }
 
-    /// Notes any hole before a replicated record that is about to be appended. Returns whether other nodes may have files with data that
-    /// this node lacks.
+    /// Notes any hole before a replicated record that is about to be appended. Returns whether
+    /// other nodes may have files with data that this node lacks.
     pub fn detect_holes(&mut self, record: &Record) -> bool {
-        let Record { stream, number, until_ms, .. } = record;
+        let Record {
+            stream,
+            number,
+            until_ms,
+            ..
+        } = record;
         let expected = self.expected.get(stream).copied();
-        let previous = self.segments.get(&stream.segment).and_then(|chunks| chunks.range(..(stream.epoch, *number)).next_back());
+        let previous = self
+            .segments
+            .get(&stream.segment)
+            .and_then(|chunks| chunks.range(..(stream.epoch, *number)).next_back());
         let after_ms = previous.map(|(_, chunk)| chunk.span.to_ms);
         let missing = expected.unwrap_or(0)..*number;
         if !missing.is_empty() {
-            self.holes.add(stream.clone(), missing, after_ms, self.now_ms);
+            self.holes
+                .add(stream.clone(), missing, after_ms, self.now_ms);
             return true;
         }
-        // All chunks of this abandoned segment were evicted, so the head cannot show what has happened since.
-        if self.segments.get(&stream.segment).is_some_and(Chunks::is_empty) {
+        // All chunks of this abandoned segment were evicted, so the head cannot show what has
+        // happened since.
+        if self
+            .segments
+            .get(&stream.segment)
+            .is_some_and(Chunks::is_empty)
+        {
             return true;
         }
         // Whole streams, or the end of the previous stream, may have been missed in the meantime.
@@ -203,14 +244,20 @@ impl Head {
         &self.holes
     }
 
-    /// Notes that files were compared with all other nodes (`all_reached`), or with all reachable ones.
+    /// Notes that files were compared with all other nodes (`all_reached`), or with all reachable
+    /// ones.
     pub fn peers_checked(&mut self, all_reached: bool) {
         self.holes.peers_checked(all_reached, self.now_ms);
     }
 
     /// Appends a record that is already on disk. The record is ignored unless the result is `Next`.
     pub fn append(&mut self, record: Record, location: RecordLocation) -> RecordOrder {
-        let Record { stream, number, until_ms, .. } = &record;
+        let Record {
+            stream,
+            number,
+            until_ms,
+            ..
+        } = &record;
         let order = RecordOrder::of(&record, self.expected.get(stream).copied());
         if order != RecordOrder::Next {
             return order;
@@ -221,10 +268,16 @@ impl Head {
         self.file = location.file;
         let chunks = self.segments.entry(stream.segment.clone()).or_default();
         if let RecordBody::Chunk(header) = &record.body {
-            let previous = chunks.range_mut((stream.epoch, 0)..(stream.epoch, number)).next_back().map(|(_, chunk)| chunk);
+            let previous = chunks
+                .range_mut((stream.epoch, 0)..(stream.epoch, number))
+                .next_back()
+                .map(|(_, chunk)| chunk);
             let table = previous.and_then(|chunk| {
                 // Release spare capacity, unless a reader still shares the chunk.
-                Arc::get_mut(chunk).into_iter().flat_map(|chunk| chunk.columns.values_mut()).for_each(|rows| rows.shrink_to_fit());
+                Arc::get_mut(chunk)
+                    .into_iter()
+                    .flat_map(|chunk| chunk.columns.values_mut())
+                    .for_each(|rows| rows.shrink_to_fit());
                 (chunk.table.header == *header).then(|| chunk.table.clone())
             });
             let chunk = Chunk {
@@ -249,8 +302,12 @@ impl Head {
             self.holes.remove_explained(&stream, number, loss);
         }
         self.expected.insert(stream.clone(), number + 1);
-        // If the stream's last chunk was evicted, the record is dropped. It is older than the data that stays in memory.
-        let open = chunks.range_mut((stream.epoch, 0)..=(stream.epoch, number)).next_back().filter(|(_, chunk)| chunk.span.next == number);
+        // If the stream's last chunk was evicted, the record is dropped. It is older than the data
+        // that stays in memory.
+        let open = chunks
+            .range_mut((stream.epoch, 0)..=(stream.epoch, number))
+            .next_back()
+            .filter(|(_, chunk)| chunk.span.next == number);
         if let Some((_, chunk)) = open {
             let chunk = Arc::make_mut(chunk);
             chunk.appended_ms = self.now_ms;
@@ -259,22 +316,31 @@ impl Head {
         order
     }
 
-    /// Returns the minimum weight needed to keep recording: per segment, one chunk that is filling and one that is waiting to be flushed.
+    /// Returns the minimum weight needed to keep recording: per segment, one chunk that is filling
+    /// and one that is waiting to be flushed.
     #[must_use]
     pub fn min_weight_needed(&self) -> usize {
-        2 * self.segments.values().filter_map(|chunks| chunks.values().map(|chunk| chunk.weight).max()).sum::<usize>()
+        2 * self
+            .segments
+            .values()
+            .filter_map(|chunks| chunks.values().map(|chunk| chunk.weight).max())
+            .sum::<usize>()
     }
 
     fn is_abandoned(&self, chunk: &Chunk, now_ms: i64) -> bool {
         let (ms, files) = ABANDONED_AFTER;
-        now_ms - chunk.span.to_ms.max(chunk.appended_ms) > ms && chunk.last_location().is_some_and(|(file, _)| file + files < self.file)
+        now_ms - chunk.span.to_ms.max(chunk.appended_ms) > ms
+            && chunk
+                .last_location()
+                .is_some_and(|(file, _)| file + files < self.file)
     }
 
     /// Evicts flushed chunks, oldest first, until the weight is at most `weight_max`.
     ///
-    /// Unflushed chunks are evicted only while the weight exceeds the limit by more than a quarter, in order of arrival. That happens if
-    /// files cannot be written, or if the existing files are not yet known after startup. The newest chunk of each segment stays until the
-    /// segment is abandoned.
+    /// Unflushed chunks are evicted only while the weight exceeds the limit by more than a quarter,
+    /// in order of arrival. That happens if files cannot be written, or if the existing files are
+    /// not yet known after startup. The newest chunk of each segment stays until the segment is
+    /// abandoned.
     pub fn evict(&mut self, weight_max: usize) {
         while self.weight > weight_max {
             let may_drop_unflushed = self.weight > weight_max + weight_max / 4;
@@ -284,19 +350,36 @@ impl Head {
                 } else {
                     newer_chunks > 0 || self.is_abandoned(chunk, self.now_ms)
                 };
-                // A chunk from before the site's time was set back is evicted first. It would never be the oldest, and would keep the
-                // journal from shrinking.
+                // A chunk from before the site's time was set back is evicted first. It would never
+                // be the oldest, and would keep the journal from shrinking.
                 let is_past = chunk.span.to_ms - self.now_ms <= ENDED_MS;
-                can_evict.then(|| ((chunk.last_location().filter(|_| chunk.needs_flush()), is_past, chunk.span.to_ms), chunk.span.key()))
+                can_evict.then(|| {
+                    (
+                        (
+                            chunk.last_location().filter(|_| chunk.needs_flush()),
+                            is_past,
+                            chunk.span.to_ms,
+                        ),
+                        chunk.span.key(),
+                    )
+                })
             };
-            let candidate = |chunks: &Chunks| chunks.values().rev().enumerate().filter_map(priority).min();
+            let candidate =
+                |chunks: &Chunks| chunks.values().rev().enumerate().filter_map(priority).min();
             let next_to_evict = self
                 .segments
                 .iter()
-                .filter_map(|(segment, chunks)| candidate(chunks).map(|(priority, key)| (priority, segment.clone(), key)))
+                .filter_map(|(segment, chunks)| {
+                    candidate(chunks).map(|(priority, key)| (priority, segment.clone(), key))
+                })
                 .min();
-            let Some((_, segment, key)) = next_to_evict else { return };
-            let evicted = self.segments.get_mut(&segment).and_then(|chunks| chunks.remove(&key));
+            let Some((_, segment, key)) = next_to_evict else {
+                return;
+            };
+            let evicted = self
+                .segments
+                .get_mut(&segment)
+                .and_then(|chunks| chunks.remove(&key));
             self.weight -= evicted.map_or(0, |chunk| chunk.weight);
             self.mark_file_only(&segment, key);
         }
@@ -306,21 +389,29 @@ impl Head {
     pub fn chunks_to_flush(&self, now_ms: i64) -> impl Iterator<Item = (&str, &Arc<Chunk>)> {
         let is_finished = move |chunks: &Chunks, chunk: &Chunk| {
             let later = chunks.range(chunk.span.key()..).nth(1);
-            let is_followed =
-                later.is_some_and(|((epoch, _), _)| *epoch == chunk.span.epoch || (now_ms - chunk.span.to_ms).abs() > ENDED_MS);
-            is_followed || is_idle_import(&chunk.span, chunk.appended_ms, now_ms) || self.is_abandoned(chunk, now_ms)
+            let is_followed = later.is_some_and(|((epoch, _), _)| {
+                *epoch == chunk.span.epoch || (now_ms - chunk.span.to_ms).abs() > ENDED_MS
+            });
+            is_followed
+                || is_idle_import(&chunk.span, chunk.appended_ms, now_ms)
+                || self.is_abandoned(chunk, now_ms)
         };
         self.segments.iter().flat_map(move |(segment, chunks)| {
-            let due = chunks.values().filter(move |chunk| chunk.needs_flush() && is_finished(chunks, chunk));
+            let due = chunks
+                .values()
+                .filter(move |chunk| chunk.needs_flush() && is_finished(chunks, chunk));
             due.map(|chunk| (segment.as_str(), chunk))
         })
     }
 
-    /// Returns the days that have unflushed imports, keyed by the name under which the imports are stored.
+    /// Returns the days that have unflushed imports, keyed by the name under which the imports are
+    /// stored.
     #[must_use]
     pub fn days_being_imported(&self) -> SegmentDays {
         let days_of_segment = |(segment, chunks): (&String, &Chunks)| {
-            let unflushed = chunks.values().filter(|chunk| chunk.span.is_imported() && chunk.needs_flush());
+            let unflushed = chunks
+                .values()
+                .filter(|chunk| chunk.span.is_imported() && chunk.needs_flush());
             let days = unflushed.map(|chunk| day_of(chunk.span.to_ms));
             days.map(|day| (segment.clone(), day)).collect::<Vec<_>>()
         };
@@ -330,13 +421,21 @@ impl Head {
     /// Returns the weight of the chunks that are waiting to be flushed.
     #[must_use]
     pub fn flush_backlog(&self, now_ms: i64) -> usize {
-        self.chunks_to_flush(now_ms).map(|(_, chunk)| chunk.weight).sum()
+        self.chunks_to_flush(now_ms)
+            .map(|(_, chunk)| chunk.weight)
+            .sum()
     }
 
     /// Notes that a file contains the chunk up to `span.next`.
     pub fn mark_flushed(&mut self, segment: &str, span: &ChunkSpan) {
-        let mut chunk = self.segments.get_mut(segment).and_then(|chunks| chunks.get_mut(&span.key()));
-        if let Some(chunk) = chunk.as_mut().filter(|chunk| chunk.flushed_until < span.next) {
+        let mut chunk = self
+            .segments
+            .get_mut(segment)
+            .and_then(|chunks| chunks.get_mut(&span.key()));
+        if let Some(chunk) = chunk
+            .as_mut()
+            .filter(|chunk| chunk.flushed_until < span.next)
+        {
             Arc::make_mut(chunk).flushed_until = span.next;
         }
         if chunk.is_none_or(|chunk| chunk.span.next < span.next) {
@@ -352,19 +451,34 @@ impl Head {
         }
     }
 
-    /// Returns the time from which memory holds all of this node's data for a segment. `None` means that files must be searched too. That
-    /// is always the case for imports, which are not ordered by time.
+    /// Returns the time from which memory holds all of this node's data for a segment. `None` means
+    /// that files must be searched too. That is always the case for imports, which are not ordered
+    /// by time.
     #[must_use]
     pub fn complete_since(&self, segment: &str) -> Option<i64> {
-        let newest = self.newest_file_only.get(segment).map_or(Bound::Unbounded, |key| Bound::Excluded(*key));
-        let (_, first) = self.segments.get(segment)?.range((newest, Bound::Unbounded)).next()?;
+        let newest = self
+            .newest_file_only
+            .get(segment)
+            .map_or(Bound::Unbounded, |key| Bound::Excluded(*key));
+        let (_, first) = self
+            .segments
+            .get(segment)?
+            .range((newest, Bound::Unbounded))
+            .next()?;
         // The value in effect at the start of this chunk is in the previous chunk.
-        let every_ms = first.table.header.tags.iter().map(|tag| i64::from(tag.every_ms)).max().unwrap_or(0);
+        let every_ms = first
+            .table
+            .header
+            .tags
+            .iter()
+            .map(|tag| i64::from(tag.every_ms))
+            .max()
+            .unwrap_or(0);
         Some(first.span.from_ms + 2 * every_ms).filter(|_| !first.span.is_imported())
     }
 
-    /// Updates the flush state of a segment after a corrupt file was found. `in_files` gives the end of each chunk in the remaining files.
-    /// All other chunks will be flushed again.
+    /// Updates the flush state of a segment after a corrupt file was found. `in_files` gives the
+    /// end of each chunk in the remaining files. All other chunks will be flushed again.
     pub fn reset_flushed(&mut self, segment: &str, in_files: &BTreeMap<(Epoch, u64), u64>) {
         for (key, chunk) in self.segments.get_mut(segment).into_iter().flatten() {
             let flushed_until = in_files.get(key).copied().unwrap_or(0);
@@ -376,13 +490,20 @@ impl Head {
 
     /// Returns the segments in memory with their chunks.
     pub fn segments(&self) -> impl Iterator<Item = (&str, &Chunks)> {
-        self.segments.iter().map(|(segment, chunks)| (segment.as_str(), chunks))
+        self.segments
+            .iter()
+            .map(|(segment, chunks)| (segment.as_str(), chunks))
     }
 
     /// Returns the oldest journal file that is still needed.
     #[must_use]
     pub fn oldest_file(&self) -> Option<u64> {
-        self.segments.values().flat_map(BTreeMap::values).filter_map(|chunk| chunk.locations.first()).map(|location| location.file).min()
+        self.segments
+            .values()
+            .flat_map(BTreeMap::values)
+            .filter_map(|chunk| chunk.locations.first())
+            .map(|location| location.file)
+            .min()
     }
 
     /// Returns the next record number of each stream, including evicted streams.
@@ -391,13 +512,22 @@ impl Head {
         &self.expected
     }
 
-    /// Returns the next record number of each stream that has a chunk in memory. Other nodes can pull these streams.
+    /// Returns the next record number of each stream that has a chunk in memory. Other nodes can
+    /// pull these streams.
     pub fn available_positions(&self) -> impl Iterator<Item = (&StreamId, u64)> {
         let has_chunk = |stream: &StreamId| {
             let chunks = self.segments.get(&stream.segment);
-            chunks.is_some_and(|chunks| chunks.range((stream.epoch, 0)..=(stream.epoch, u64::MAX)).next().is_some())
+            chunks.is_some_and(|chunks| {
+                chunks
+                    .range((stream.epoch, 0)..=(stream.epoch, u64::MAX))
+                    .next()
+                    .is_some()
+            })
         };
-        self.expected.iter().filter(move |(stream, _)| has_chunk(stream)).map(|(stream, next)| (stream, *next))
+        self.expected
+            .iter()
+            .filter(move |(stream, _)| has_chunk(stream))
+            .map(|(stream, next)| (stream, *next))
     }
 
     /// Returns the chunks of a segment.
@@ -406,12 +536,19 @@ impl Head {
         self.segments.get(segment)
     }
 
-    /// Returns the journal locations of a stream's records from number `from` on, for the chunks in memory.
+    /// Returns the journal locations of a stream's records from number `from` on, for the chunks in
+    /// memory.
     pub fn locations(&self, stream: &StreamId, from: u64) -> impl Iterator<Item = RecordLocation> {
-        let chunks =
-            self.segments.get(&stream.segment).into_iter().flat_map(|chunks| chunks.range((stream.epoch, 0)..=(stream.epoch, u64::MAX)));
-        let numbered = chunks.flat_map(|((_, first), chunk)| (*first..).zip(chunk.locations.iter().copied()));
-        numbered.skip_while(move |(number, _)| *number < from).map(|(_, location)| location)
+        let chunks = self
+            .segments
+            .get(&stream.segment)
+            .into_iter()
+            .flat_map(|chunks| chunks.range((stream.epoch, 0)..=(stream.epoch, u64::MAX)));
+        let numbered =
+            chunks.flat_map(|((_, first), chunk)| (*first..).zip(chunk.locations.iter().copied()));
+        numbered
+            .skip_while(move |(number, _)| *number < from)
+            .map(|(_, location)| location)
     }
 }
 
@@ -446,8 +583,14 @@ impl Chunk {
     }
 
     fn note_block_ends(&mut self, record: u64) {
-        let ChunkHeader { tags, block_tags, .. } = &self.table.header;
-        for tag in tags.iter().filter(|tag| block_tags.contains(&tag.number)).take(block_tags.len()) {
+        let ChunkHeader {
+            tags, block_tags, ..
+        } = &self.table.header;
+        for tag in tags
+            .iter()
+            .filter(|tag| block_tags.contains(&tag.number))
+            .take(block_tags.len())
+        {
             if let Some(rows) = self.columns.get(&tag.number) {
                 self.span.block_ends.add(&tag.tag, record, rows.last_ms());
             }

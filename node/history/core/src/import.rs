@@ -4,9 +4,10 @@
 //!   a batch ─► runs within one day, without long pauses ─► chunks and records, as an owner writes them
 //! ```
 //!
-//! Imports are stored as streams of a separate segment, such as "cryo+imported". They are therefore stored, flushed and replicated like
-//! recorded history, and no file mixes the two. The epoch of an import stream encodes the arrival time of its first batch, so the later
-//! import wins on every node.
+//! Imports are stored as streams of a separate segment, such as "cryo+imported". They are therefore
+//! stored, flushed and replicated like recorded history, and no file mixes the two. The epoch of an
+//! import stream encodes the arrival time of its first batch, so the later import wins on every
+//! node.
 
 use crate::StreamId;
 use crate::files::day_of;
@@ -18,20 +19,20 @@ use crate::span::ChunkSpan;
 use labkeeper_model::{Epoch, NodeId};
 use std::collections::BTreeMap;
 
-/// The suffix that is appended to the segment name. The result cannot collide with a real segment, because names cannot contain a plus
-/// sign.
+/// The suffix that is appended to the segment name. The result cannot collide with a real segment,
+/// because names cannot contain a plus sign.
 const SUFFIX: &str = "+imported";
-/// Epochs from this value on encode a time since 1970. Ownership epochs never get this high: one grant per millisecond would take 35,000
-/// years.
+/// Epochs from this value on encode a time since 1970. Ownership epochs never get this high: one
+/// grant per millisecond would take 35,000 years.
 const EPOCH_MIN: Epoch = Epoch(1 << 50);
 /// The number of nodes that can each open a stream in the same millisecond.
 const NODES: u64 = 1_024;
 /// A chunk ends after this time or with this many samples, and is then flushed.
 const CHUNK_MS_MAX: i64 = 600_000;
 const CHUNK_SAMPLES_MAX: usize = 250_000;
-/// The size limit of a batch that is remembered for conflict resolution, in samples. A larger batch starts a new stream if it starts a new
-/// chunk. There are no more such streams than chunks that fit into memory. This matters because every node reports its position in each
-/// stream.
+/// The size limit of a batch that is remembered for conflict resolution, in samples. A larger batch
+/// starts a new stream if it starts a new chunk. There are no more such streams than chunks that
+/// fit into memory. This matters because every node reports its position in each stream.
 const APPEND_SAMPLES_MAX: usize = 4_096;
 /// Maximum length of the list of importers that share a chunk. It fits about ten scripts.
 const CAUSE_BYTES_MAX: usize = 400;
@@ -56,11 +57,13 @@ impl ChunkSpan {
     }
 }
 
-/// Returns the arrival time for a new batch. It is later than the `newest` known stream, even if that stream was opened by a node whose
-/// clock is ahead.
+/// Returns the arrival time for a new batch. It is later than the `newest` known stream, even if
+/// that stream was opened by a node whose clock is ahead.
 #[must_use]
 pub fn arrival_time_ms(now_ms: i64, newest: Option<Epoch>) -> i64 {
-    now_ms.max(newest.map_or(0, |newest| i64::try_from(opened_ms(newest)).unwrap_or(0) + 1))
+    now_ms.max(newest.map_or(0, |newest| {
+        i64::try_from(opened_ms(newest)).unwrap_or(0) + 1
+    }))
 }
 
 /// Returns the time at which an import stream was opened.
@@ -68,7 +71,8 @@ const fn opened_ms(epoch: Epoch) -> u64 {
     epoch.0.saturating_sub(EPOCH_MIN.0) / NODES
 }
 
-/// Returns whether an import chunk has been idle for longer than the maximum chunk duration, so that no more records will be added to it.
+/// Returns whether an import chunk has been idle for longer than the maximum chunk duration, so
+/// that no more records will be added to it.
 #[must_use]
 pub fn is_idle_import(span: &ChunkSpan, appended_ms: i64, now_ms: i64) -> bool {
     let opened_ms = i64::try_from(opened_ms(span.epoch)).unwrap_or(i64::MAX);
@@ -88,11 +92,13 @@ pub struct ImportBatch {
     pub samples: Vec<TagSample>,
     /// How long a value holds if no other sample follows, in milliseconds.
     pub hold_ms: i64,
-    /// The period and the gaps of restored history. Without it, they are derived from the samples and `hold_ms`.
+    /// The period and the gaps of restored history. Without it, they are derived from the samples
+    /// and `hold_ms`.
     pub coverage: Option<Coverage>,
 }
 
-/// Writes one node's imports into one segment. It appends to the current stream, and opens a new one when that has ended.
+/// Writes one node's imports into one segment. It appends to the current stream, and opens a new
+/// one when that has ended.
 #[derive(Debug)]
 pub struct ImportWriter {
     stream: StreamId,
@@ -110,7 +116,8 @@ struct OpenChunk {
     header: ChunkHeader,
     from_ms: i64,
     to_ms: i64,
-    /// The timestamp of each tag's latest sample, indexed by tag number. `i64::MIN` if the tag has none.
+    /// The timestamp of each tag's latest sample, indexed by tag number. `i64::MIN` if the tag has
+    /// none.
     latest_ms: Vec<i64>,
     samples: usize,
     begun_ms: i64,
@@ -126,29 +133,47 @@ impl OpenChunk {
         self.samples >= CHUNK_SAMPLES_MAX || now_ms - self.begun_ms >= CHUNK_MS_MAX
     }
 
-    /// Returns the header that other importers extend. When the chunk is full, tags without samples in it are dropped.
+    /// Returns the header that other importers extend. When the chunk is full, tags without samples
+    /// in it are dropped.
     fn header_to_extend(&self, now_ms: i64) -> ChunkHeader {
         let mut header = self.header.clone();
         if self.is_full(now_ms) {
-            let with_samples = self.header.tags.iter().filter(|tag| self.latest(tag.number) > i64::MIN);
-            header.tags = (0..).zip(with_samples).map(|(number, tag)| TagHeader { number, ..tag.clone() }).collect();
+            let with_samples = self
+                .header
+                .tags
+                .iter()
+                .filter(|tag| self.latest(tag.number) > i64::MIN);
+            header.tags = (0..)
+                .zip(with_samples)
+                .map(|(number, tag)| TagHeader {
+                    number,
+                    ..tag.clone()
+                })
+                .collect();
         }
         header
     }
 
     /// Returns whether `run` can be appended. The samples of each tag must stay in time order.
     fn can_append(&self, run: &[TagSample], now_ms: i64) -> bool {
-        let is_same_day = run.first().is_some_and(|first| day_of(first.time_ms) == day_of(self.to_ms));
+        let is_same_day = run
+            .first()
+            .is_some_and(|first| day_of(first.time_ms) == day_of(self.to_ms));
         !self.is_full(now_ms) && is_same_day && self.is_continued_by(run, now_ms)
     }
 
-    /// Returns whether `run` continues a recent import: the chunk is young, and each tag's samples follow its latest one.
+    /// Returns whether `run` continues a recent import: the chunk is young, and each tag's samples
+    /// follow its latest one.
     fn is_continued_by(&self, run: &[TagSample], now_ms: i64) -> bool {
-        now_ms - self.begun_ms < 2 * CHUNK_MS_MAX && group_by_tag(run).all(|same_tag| self.latest(same_tag[0].tag) < same_tag[0].time_ms)
+        now_ms - self.begun_ms < 2 * CHUNK_MS_MAX
+            && group_by_tag(run).all(|same_tag| self.latest(same_tag[0].tag) < same_tag[0].time_ms)
     }
 
     fn latest(&self, tag: u32) -> i64 {
-        self.latest_ms.get(tag as usize).copied().unwrap_or(i64::MIN)
+        self.latest_ms
+            .get(tag as usize)
+            .copied()
+            .unwrap_or(i64::MIN)
     }
 
     fn track(&mut self, run: &[TagSample]) {
@@ -169,17 +194,21 @@ fn group_by_tag(sorted: &[TagSample]) -> impl Iterator<Item = &[TagSample]> {
     sorted.chunk_by(|a, b| a.tag == b.tag)
 }
 
-/// Splits sorted samples into runs that lie within one day and have no pause longer than `hold_ms`. Returns each run with its start time.
+/// Splits sorted samples into runs that lie within one day and have no pause longer than `hold_ms`.
+/// Returns each run with its start time.
 fn split_into_runs(samples: Vec<TagSample>, hold_ms: i64) -> Vec<(i64, Vec<TagSample>)> {
     let same_run = |a: i64, b: i64| day_of(a) == day_of(b) && b - a <= hold_ms;
     // Find the runs of each tag first, so that few timestamps need sorting.
     let same_tag = samples.chunk_by(|a, b| a.tag == b.tag && same_run(a.time_ms, b.time_ms));
-    let mut spans: Vec<(i64, i64)> = same_tag.map(|run| (run[0].time_ms, run[run.len() - 1].time_ms)).collect();
+    let mut spans: Vec<(i64, i64)> = same_tag
+        .map(|run| (run[0].time_ms, run[run.len() - 1].time_ms))
+        .collect();
     spans.sort_unstable();
     let mut starts = vec![];
     let mut latest_ms = None;
     for (from_ms, to_ms) in spans {
-        if !latest_ms.is_some_and(|latest_ms| from_ms <= latest_ms || same_run(latest_ms, from_ms)) {
+        if !latest_ms.is_some_and(|latest_ms| from_ms <= latest_ms || same_run(latest_ms, from_ms))
+        {
             starts.push(from_ms);
         }
         latest_ms = latest_ms.max(Some(to_ms));
@@ -187,7 +216,8 @@ fn split_into_runs(samples: Vec<TagSample>, hold_ms: i64) -> Vec<(i64, Vec<TagSa
     if let [start] = starts[..] {
         return vec![(start, samples)];
     }
-    let mut runs: Vec<(i64, Vec<TagSample>)> = starts.iter().map(|start| (*start, vec![])).collect();
+    let mut runs: Vec<(i64, Vec<TagSample>)> =
+        starts.iter().map(|start| (*start, vec![])).collect();
     for sample in samples {
         let run = starts.partition_point(|start| *start <= sample.time_ms) - 1;
         runs[run].1.push(sample);
@@ -195,7 +225,8 @@ fn split_into_runs(samples: Vec<TagSample>, hold_ms: i64) -> Vec<(i64, Vec<TagSa
     runs
 }
 
-/// Splits a run into parts that each fit into a record. It splits from the end, so that each sample is moved at most once.
+/// Splits a run into parts that each fit into a record. It splits from the end, so that each sample
+/// is moved at most once.
 fn split_for_records(mut run: Vec<TagSample>) -> impl Iterator<Item = Vec<TagSample>> {
     let mut parts = vec![];
     while run.len() > SAMPLES_MAX {
@@ -205,22 +236,31 @@ fn split_for_records(mut run: Vec<TagSample>) -> impl Iterator<Item = Vec<TagSam
     parts.into_iter().rev()
 }
 
-/// Merges two chunk headers, so that scripts that import alternately can share one chunk. Returns `None` if the headers define a tag
-/// differently, name different nodes, or list too many importers.
+/// Merges two chunk headers, so that scripts that import alternately can share one chunk. Returns
+/// `None` if the headers define a tag differently, name different nodes, or list too many
+/// importers.
 fn merge_headers(mut merged: ChunkHeader, header: &ChunkHeader) -> Option<ChunkHeader> {
     if !merged.cause.split("; ").any(|cause| cause == header.cause) {
         merged.cause = format!("{}; {}", merged.cause, header.cause);
     }
-    let known: BTreeMap<&str, &TagHeader> = merged.tags.iter().map(|tag| (tag.tag.as_str(), tag)).collect();
+    let known: BTreeMap<&str, &TagHeader> = merged
+        .tags
+        .iter()
+        .map(|tag| (tag.tag.as_str(), tag))
+        .collect();
     let mut new_tags = vec![];
     for tag in header.tags.iter() {
         match known.get(tag.tag.as_str()) {
-            Some(known) if (&known.unit, &known.kind, known.every_ms) == (&tag.unit, &tag.kind, tag.every_ms) => {}
+            Some(known)
+                if (&known.unit, &known.kind, known.every_ms)
+                    == (&tag.unit, &tag.kind, tag.every_ms) => {}
             Some(_) => return None,
             None => new_tags.push(tag.clone()),
         }
     }
-    (u32::try_from(merged.tags.len()).ok()?..).zip(&mut new_tags).for_each(|(number, tag)| tag.number = number);
+    (u32::try_from(merged.tags.len()).ok()?..)
+        .zip(&mut new_tags)
+        .for_each(|(number, tag)| tag.number = number);
     if !new_tags.is_empty() {
         merged.tags = merged.tags.iter().cloned().chain(new_tags).collect();
     }
@@ -233,17 +273,36 @@ fn renumber(run: &mut [TagSample], header: &ChunkHeader, merged: &ChunkHeader) {
     if merged.tags.starts_with(&header.tags) {
         return;
     }
-    let names: BTreeMap<&str, u32> = merged.tags.iter().map(|tag| (tag.tag.as_str(), tag.number)).collect();
-    let numbers: BTreeMap<u32, u32> = header.tags.iter().filter_map(|tag| Some((tag.number, *names.get(tag.tag.as_str())?))).collect();
-    run.iter_mut().for_each(|sample| sample.tag = numbers.get(&sample.tag).copied().unwrap_or(sample.tag));
+    let names: BTreeMap<&str, u32> = merged
+        .tags
+        .iter()
+        .map(|tag| (tag.tag.as_str(), tag.number))
+        .collect();
+    let numbers: BTreeMap<u32, u32> = header
+        .tags
+        .iter()
+        .filter_map(|tag| Some((tag.number, *names.get(tag.tag.as_str())?)))
+        .collect();
+    run.iter_mut()
+        .for_each(|sample| sample.tag = numbers.get(&sample.tag).copied().unwrap_or(sample.tag));
 }
 
 impl ImportWriter {
     /// Opens a stream that ranks above `newest`. See [`arrival_time_ms`].
     #[must_use]
     pub fn begin(segment: &str, node: NodeId, arrived_ms: i64, newest: Option<Epoch>) -> Self {
-        let stream = StreamId { segment: import_segment(segment), epoch: Self::epoch(node, arrival_time_ms(arrived_ms, newest)) };
-        Self { stream, node, next: 0, has_ended: false, open: None, conflicts: ConflictTracker::default() }
+        let stream = StreamId {
+            segment: import_segment(segment),
+            epoch: Self::epoch(node, arrival_time_ms(arrived_ms, newest)),
+        };
+        Self {
+            stream,
+            node,
+            next: 0,
+            has_ended: false,
+            open: None,
+            conflicts: ConflictTracker::default(),
+        }
     }
 
     /// Returns the epoch of the stream that `node` opens at the given time.
@@ -263,7 +322,8 @@ impl ImportWriter {
         self.has_ended = true;
     }
 
-    /// Handles a failed write of the last records. Some of them may be on disk, so their numbers are never reused.
+    /// Handles a failed write of the last records. Some of them may be on disk, so their numbers
+    /// are never reused.
     pub fn mark_write_failed(&mut self) {
         (self.has_ended, self.open) = (true, None);
     }
@@ -274,26 +334,45 @@ impl ImportWriter {
         &self.stream
     }
 
-    /// Returns records that rewrite the batches that conflict with earlier imports on other nodes. `chunks` are all known import chunks of
-    /// the segment.
+    /// Returns records that rewrite the batches that conflict with earlier imports on other nodes.
+    /// `chunks` are all known import chunks of the segment.
     pub fn resolve_conflicts(&mut self, chunks: &Chunks) -> Vec<Record> {
         self.conflicts.resolve(chunks)
     }
 
     /// Converts a batch that arrived at `arrived_ms` into records.
     pub fn append(&mut self, batch: ImportBatch, arrived_ms: i64) -> Vec<Record> {
-        let appended = Some(&batch).filter(|batch| self.next > 0 && batch.samples.len() <= APPEND_SAMPLES_MAX).cloned();
+        let appended = Some(&batch)
+            .filter(|batch| self.next > 0 && batch.samples.len() <= APPEND_SAMPLES_MAX)
+            .cloned();
         let epoch = self.stream.epoch;
         let records = self.write(batch, arrived_ms);
-        if let Some(appended) = appended.filter(|_| records.first().is_some_and(|first| first.stream.epoch == epoch)) {
+        if let Some(appended) = appended.filter(|_| {
+            records
+                .first()
+                .is_some_and(|first| first.stream.epoch == epoch)
+        }) {
             self.conflicts.remember(appended, epoch, arrived_ms);
         }
         records
     }
 
     fn write(&mut self, batch: ImportBatch, arrived_ms: i64) -> Vec<Record> {
-        let ImportBatch { node: (_, node), cause, tags, mut samples, hold_ms, coverage, .. } = batch;
-        let header = ChunkHeader { node, cause, tags: tags.into(), ..ChunkHeader::default() };
+        let ImportBatch {
+            node: (_, node),
+            cause,
+            tags,
+            mut samples,
+            hold_ms,
+            coverage,
+            ..
+        } = batch;
+        let header = ChunkHeader {
+            node,
+            cause,
+            tags: tags.into(),
+            ..ChunkHeader::default()
+        };
         // Column order is the fastest to compress and to append to the head.
         let order = |sample: &TagSample| (sample.tag, sample.time_ms);
         if !samples.is_sorted_by_key(order) {
@@ -301,7 +380,8 @@ impl ImportWriter {
         }
         let mut records = vec![];
         // A batch opens at most one new stream.
-        let mut needs_new_stream = self.next > 0 && (self.has_ended || samples.len() > APPEND_SAMPLES_MAX);
+        let mut needs_new_stream =
+            self.next > 0 && (self.has_ended || samples.len() > APPEND_SAMPLES_MAX);
         if let Some(coverage) = coverage {
             if needs_new_stream || (self.next > 0 && self.is_old(arrived_ms)) {
                 self.begin_next(arrived_ms);
@@ -309,22 +389,43 @@ impl ImportWriter {
             return self.write_restored(header, samples, coverage.span());
         }
         for (first_ms, mut run) in split_into_runs(samples, hold_ms) {
-            let previous = self.open.take().filter(|open| open.is_contiguous(first_ms, hold_ms));
+            let previous = self
+                .open
+                .take()
+                .filter(|open| open.is_contiguous(first_ms, hold_ms));
             let other_header = previous.as_ref().filter(|open| open.header != header);
-            let merged =
-                other_header.and_then(|open| merge_headers(open.header_to_extend(arrived_ms), &header)).unwrap_or_else(|| header.clone());
+            let merged = other_header
+                .and_then(|open| merge_headers(open.header_to_extend(arrived_ms), &header))
+                .unwrap_or_else(|| header.clone());
             renumber(&mut run, &header, &merged);
-            needs_new_stream |=
-                self.is_old(arrived_ms) && self.next > 0 && !previous.as_ref().is_some_and(|open| open.is_continued_by(&run, arrived_ms));
+            needs_new_stream |= self.is_old(arrived_ms)
+                && self.next > 0
+                && !previous
+                    .as_ref()
+                    .is_some_and(|open| open.is_continued_by(&run, arrived_ms));
             let mut open = match previous {
-                Some(open) if !self.has_ended && open.header == merged && open.can_append(&run, arrived_ms) => open,
+                Some(open)
+                    if !self.has_ended
+                        && open.header == merged
+                        && open.can_append(&run, arrived_ms) =>
+                {
+                    open
+                }
                 previous => {
                     if std::mem::take(&mut needs_new_stream) {
                         self.begin_next(arrived_ms);
                     }
-                    let from_ms = previous.map_or(first_ms, |previous| previous.to_ms.min(first_ms));
+                    let from_ms =
+                        previous.map_or(first_ms, |previous| previous.to_ms.min(first_ms));
                     records.push(self.record(from_ms, RecordBody::Chunk(merged.clone())));
-                    OpenChunk { header: merged, from_ms, to_ms: from_ms, latest_ms: vec![], samples: 0, begun_ms: arrived_ms }
+                    OpenChunk {
+                        header: merged,
+                        from_ms,
+                        to_ms: from_ms,
+                        latest_ms: vec![],
+                        samples: 0,
+                        begun_ms: arrived_ms,
+                    }
                 }
             };
             for part in split_for_records(run) {
@@ -336,29 +437,52 @@ impl ImportWriter {
         records
     }
 
-    /// Writes restored history as a chunk of its own, because the gaps of a chunk apply to all of its tags.
-    fn write_restored(&mut self, header: ChunkHeader, samples: Vec<TagSample>, span: ChunkSpan) -> Vec<Record> {
+    /// Writes restored history as a chunk of its own, because the gaps of a chunk apply to all of
+    /// its tags.
+    fn write_restored(
+        &mut self,
+        header: ChunkHeader,
+        samples: Vec<TagSample>,
+        span: ChunkSpan,
+    ) -> Vec<Record> {
         self.open = None;
         let mut records = vec![self.record(span.from_ms, RecordBody::Chunk(header))];
-        records.extend(span.losses.into_iter().map(|loss| self.record(span.from_ms, RecordBody::Loss(loss))));
-        records.extend(split_for_records(samples).map(|part| self.record(span.to_ms, RecordBody::Samples(part))));
+        records.extend(
+            span.losses
+                .into_iter()
+                .map(|loss| self.record(span.from_ms, RecordBody::Loss(loss))),
+        );
+        records.extend(
+            split_for_records(samples)
+                .map(|part| self.record(span.to_ms, RecordBody::Samples(part))),
+        );
         records
     }
 
-    /// Returns whether the stream is so old that a correction needs a new stream. A correction must rank by its arrival time, however late
-    /// other nodes receive it.
+    /// Returns whether the stream is so old that a correction needs a new stream. A correction must
+    /// rank by its arrival time, however late other nodes receive it.
     const fn is_old(&self, arrived_ms: i64) -> bool {
         arrived_ms - opened_ms(self.stream.epoch).cast_signed() >= CHUNK_MS_MAX
     }
 
     fn begin_next(&mut self, arrived_ms: i64) {
-        let next = Self::begin(base_segment(&self.stream.segment), self.node, arrived_ms, Some(self.stream.epoch));
+        let next = Self::begin(
+            base_segment(&self.stream.segment),
+            self.node,
+            arrived_ms,
+            Some(self.stream.epoch),
+        );
         (self.stream, self.next, self.has_ended) = (next.stream, 0, false);
     }
 
     fn record(&mut self, until_ms: i64, body: RecordBody) -> Record {
         self.next += 1;
-        Record { stream: self.stream.clone(), number: self.next - 1, until_ms, body }
+        Record {
+            stream: self.stream.clone(),
+            number: self.next - 1,
+            until_ms,
+            body,
+        }
     }
 }
 

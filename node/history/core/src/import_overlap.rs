@@ -1,4 +1,5 @@
-//! Compares imported samples with a tag's existing history: which measurements they replace, and which of them fill a gap.
+//! Compares imported samples with a tag's existing history: which measurements they replace, and
+//! which of them fill a gap.
 
 use crate::gap::GapReason;
 use crate::query::QueryResult;
@@ -9,13 +10,24 @@ use std::ops::Range;
 /// Returns the last row at or before a time.
 fn row_at(history: &QueryResult, time_ms: i64) -> Option<(&Rows, usize)> {
     let runs = history.runs.iter().map(|run| &run.rows);
-    let candidates = runs.filter_map(|rows| Some((rows, rows.time_ms.partition_point(|row_ms| *row_ms <= time_ms).checked_sub(1)?)));
+    let candidates = runs.filter_map(|rows| {
+        Some((
+            rows,
+            rows.time_ms
+                .partition_point(|row_ms| *row_ms <= time_ms)
+                .checked_sub(1)?,
+        ))
+    });
     candidates.max_by_key(|(rows, row)| rows.time_ms[*row])
 }
 
 /// A rollup has the worst quality of its interval, so its mean decides.
 fn has_value(rows: &Rows, row: usize) -> bool {
-    if rows.rollups.contains_key(&row) { !rows.value[row].is_nan() } else { !rows.quality_byte[row].is_bad() }
+    if rows.rollups.contains_key(&row) {
+        !rows.value[row].is_nan()
+    } else {
+        !rows.quality_byte[row].is_bad()
+    }
 }
 
 /// Returns the time of the measured sample or rollup whose value an imported sample changes.
@@ -23,19 +35,27 @@ fn has_value(rows: &Rows, row: usize) -> bool {
 pub fn replaced_time(measured: &QueryResult, sample: &TagSample) -> Option<i64> {
     let (rows, row) = row_at(measured, sample.time_ms)?;
     let number = Some(rows.value[row]).filter(|number| !number.is_nan());
-    let is_same = number == sample.value.as_number() && rows.text.get(&row) == sample.value.text.as_ref();
+    let is_same =
+        number == sample.value.as_number() && rows.text.get(&row) == sample.value.text.as_ref();
     let becomes_bad = sample.value.quality_byte.is_bad() && !rows.quality_byte[row].is_bad();
-    (sample.time_ms < rows.end(row) && has_value(rows, row) && (!is_same || becomes_bad)).then_some(rows.time_ms[row])
+    (sample.time_ms < rows.end(row) && has_value(rows, row) && (!is_same || becomes_bad))
+        .then_some(rows.time_ms[row])
 }
 
-/// Returns whether a period has no row, and lies in a gap or follows a bad reading. `all` includes earlier imports. A period that another
-/// node has recorded is not vacant.
+/// Returns whether a period has no row, and lies in a gap or follows a bad reading. `all` includes
+/// earlier imports. A period that another node has recorded is not vacant.
 #[must_use]
 pub fn is_vacant(measured: &QueryResult, all: &QueryResult, period_ms: Range<i64>) -> bool {
-    if row_at(all, period_ms.end - 1).is_some_and(|(rows, row)| rows.time_ms[row] >= period_ms.start) {
+    if row_at(all, period_ms.end - 1)
+        .is_some_and(|(rows, row)| rows.time_ms[row] >= period_ms.start)
+    {
         return false;
     }
-    match all.gaps[..all.gaps.partition_point(|gap| gap.from_ms <= period_ms.start)].last() {
+    match all.gaps[..all
+        .gaps
+        .partition_point(|gap| gap.from_ms <= period_ms.start)]
+        .last()
+    {
         Some(gap) if period_ms.start < gap.to_ms => gap.reason != GapReason::NotHere,
         _ => row_at(measured, period_ms.start).is_some_and(|(rows, row)| !has_value(rows, row)),
     }
@@ -56,25 +76,56 @@ mod tests {
     /// A rollup until 10, good samples at 10 and 30, a timeout at 20, and gaps from 40.
     fn history() -> QueryResult {
         let mut rows = Rows::default();
-        rows.push_rollup(0, good(950.0), Rollup { min: 950.0, max: 950.0, held_ms: 10.0, interval_ms: 10 });
+        rows.push_rollup(
+            0,
+            good(950.0),
+            Rollup {
+                min: 950.0,
+                max: 950.0,
+                held_ms: 10.0,
+                interval_ms: 10,
+            },
+        );
         rows.extend_numbers(&[10, 20, 30], &[950.0; 3], &[1, 6, 1]);
-        let gap = |from_ms: i64, reason| Gap { from_ms, to_ms: from_ms + 10, reason, detail: String::new() };
+        let gap = |from_ms: i64, reason| Gap {
+            from_ms,
+            to_ms: from_ms + 10,
+            reason,
+            detail: String::new(),
+        };
         QueryResult {
-            runs: vec![SampleRun { rows, ..SampleRun::default() }],
+            runs: vec![SampleRun {
+                rows,
+                ..SampleRun::default()
+            }],
             gaps: vec![gap(40, GapReason::NoOwner), gap(50, GapReason::NotHere)],
         }
     }
 
     #[test]
     fn only_another_value_at_the_time_of_a_measurement_replaces_it() {
-        let replaced = |(time_ms, number)| replaced_time(&history(), &TagSample { tag: 0, time_ms, value: good(number) });
-        assert_eq!([(5, 1.0), (10, 1.0), (10, 950.0), (11, 1.0), (20, 1.0)].map(replaced), [Some(0), Some(10), None, None, None]);
+        let replaced = |(time_ms, number)| {
+            replaced_time(
+                &history(),
+                &TagSample {
+                    tag: 0,
+                    time_ms,
+                    value: good(number),
+                },
+            )
+        };
+        assert_eq!(
+            [(5, 1.0), (10, 1.0), (10, 950.0), (11, 1.0), (20, 1.0)].map(replaced),
+            [Some(0), Some(10), None, None, None]
+        );
     }
 
     #[test]
     fn only_gaps_and_bad_periods_are_vacant() {
         let history = history();
-        let vacant: Vec<i64> = (0..70).filter(|time| is_vacant(&history, &history, *time..time + 1)).collect();
+        let vacant: Vec<i64> = (0..70)
+            .filter(|time| is_vacant(&history, &history, *time..time + 1))
+            .collect();
         assert_eq!(vacant, (21..30).chain(40..50).collect::<Vec<i64>>());
         assert!(!is_vacant(&history, &history, 25..35));
     }

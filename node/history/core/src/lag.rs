@@ -1,4 +1,5 @@
-//! Detects a copy of the history that stays behind. It times how long a position takes to arrive, so it needs no common clock.
+//! Detects a copy of the history that stays behind. It times how long a position takes to arrive,
+//! so it needs no common clock.
 
 use crate::sources::Positions;
 use labkeeper_model::Moment;
@@ -6,7 +7,8 @@ use std::time::Duration;
 
 /// A copy that is this far behind is lagging. A takeover or a failed request delays it by less.
 pub const LAG_MAX: Duration = Duration::from_secs(10);
-/// A lagging copy has recovered when a position arrives within this time, which is the promised 3 s and one check.
+/// A lagging copy has recovered when a position arrives within this time, which is the promised 3 s
+/// and one check.
 const RECOVERED_WITHIN: Duration = Duration::from_secs(4);
 
 /// Follows one set of positions at a time.
@@ -18,17 +20,26 @@ pub struct LagMonitor {
 }
 
 impl LagMonitor {
-    /// Returns a segment that lags. `newest` has the other nodes' positions in the streams that this node copies.
+    /// Returns a segment that lags. `newest` has the other nodes' positions in the streams that
+    /// this node copies.
     pub fn check(&mut self, local: &Positions, newest: Positions, now: Moment) -> Option<&str> {
-        self.awaited.retain(|stream, next| newest.contains_key(stream) && local.get(stream).is_none_or(|local| *local < *next));
-        let waited = self.since.map_or(Duration::ZERO, |since| now.saturating_since(since));
+        self.awaited.retain(|stream, next| {
+            newest.contains_key(stream) && local.get(stream).is_none_or(|local| *local < *next)
+        });
+        let waited = self
+            .since
+            .map_or(Duration::ZERO, |since| now.saturating_since(since));
         if self.awaited.is_empty() {
             if waited <= RECOVERED_WITHIN {
                 self.lagging = None;
             }
             (self.awaited, self.since) = (newest, Some(now));
         } else if waited >= LAG_MAX {
-            self.lagging = self.awaited.keys().next().map(|stream| stream.segment.clone());
+            self.lagging = self
+                .awaited
+                .keys()
+                .next()
+                .map(|stream| stream.segment.clone());
         }
         self.lagging.as_deref()
     }
@@ -42,9 +53,25 @@ mod tests {
 
     #[test]
     fn steady_lag_is_reported_without_interruption_until_it_ends() {
-        let at = |next: u64| Positions::from([(StreamId { segment: "cryo".into(), epoch: Epoch(1) }, next)]);
+        let at = |next: u64| {
+            Positions::from([(
+                StreamId {
+                    segment: "cryo".into(),
+                    epoch: Epoch(1),
+                },
+                next,
+            )])
+        };
         let mut monitor = LagMonitor::default();
-        let mut lags = |second: u64, behind: u64| monitor.check(&at(second - behind), at(second), Moment(second * 1_000_000_000)).is_some();
+        let mut lags = |second: u64, behind: u64| {
+            monitor
+                .check(
+                    &at(second - behind),
+                    at(second),
+                    Moment(second * 1_000_000_000),
+                )
+                .is_some()
+        };
         assert!(!(100..200).any(|second| lags(second, 3)));
         assert!((200..212).any(|second| lags(second, 30)));
         assert!((212..300).all(|second| lags(second, 30)));

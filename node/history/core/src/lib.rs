@@ -1,5 +1,5 @@
-//! The history core: decides which readings are recorded, defines the record format and builds query results. It does no I/O; the caller
-//! passes in time and bytes.
+//! The history core: decides which readings are recorded, defines the record format and builds
+//! query results. It does no I/O; the caller passes in time and bytes.
 //!
 //! ```text
 //!   reading ─► filter ─► record, in a stream ─► bytes: journal, other nodes
@@ -8,12 +8,13 @@
 //!                             └─► chunks ─► Parquet files, kept for years ──┘
 //! ```
 //!
-//! A *stream* is the sequence of records that the owner of a segment writes under one epoch. Every grant of a segment takes the next epoch,
-//! so a stream only ever has one writer. Its records are numbered, and every node has the same bytes under the same number. To merge the
-//! copies of several nodes, it is therefore enough to take the longest.
+//! A *stream* is the sequence of records that the owner of a segment writes under one epoch. Every
+//! grant of a segment takes the next epoch, so a stream only ever has one writer. Its records are
+//! numbered, and every node has the same bytes under the same number. To merge the copies of
+//! several nodes, it is therefore enough to take the longest.
 //!
-//! A stream is divided into *chunks* of several minutes. Each chunk can be read without the earlier ones, and is evicted as a whole when
-//! space runs out.
+//! A stream is divided into *chunks* of several minutes. Each chunk can be read without the earlier
+//! ones, and is evicted as a whole when space runs out.
 
 pub mod block_ends;
 pub mod clock;

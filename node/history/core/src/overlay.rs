@@ -1,4 +1,5 @@
-//! Overlays imported samples on recorded ones. Imports fill gaps, and replace recorded samples that have the same timestamp.
+//! Overlays imported samples on recorded ones. Imports fill gaps, and replace recorded samples that
+//! have the same timestamp.
 //!
 //! ```text
 //!   recorded   . . . . .  no owner  . . . .
@@ -15,9 +16,18 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Overlays imported parts, given in import order, on the runs and gaps of `from <= time < to`.
-pub(crate) fn apply(imported: &[TagPart<'_>], (from_ms, to_ms): (i64, i64), runs: &mut Vec<SampleRun>, gaps: &mut Vec<Gap>) {
+pub(crate) fn apply(
+    imported: &[TagPart<'_>],
+    (from_ms, to_ms): (i64, i64),
+    runs: &mut Vec<SampleRun>,
+    gaps: &mut Vec<Gap>,
+) {
     for part in imported {
-        let spans = part.chunks.iter().filter(|chunk| chunk.is_recorded).map(|chunk| chunk.span);
+        let spans = part
+            .chunks
+            .iter()
+            .filter(|chunk| chunk.is_recorded)
+            .map(|chunk| chunk.span);
         *gaps = spans.fold(std::mem::take(gaps), fill_gaps);
         // If a part ends before the range starts, only its last value can still be in effect.
         let ends_before_range = part.chunks.iter().all(|chunk| chunk.span.to_ms < from_ms);
@@ -26,27 +36,51 @@ pub(crate) fn apply(imported: &[TagPart<'_>], (from_ms, to_ms): (i64, i64), runs
             if until == 0 {
                 continue;
             }
-            let matching_run = runs.iter().rposition(|run| run.unit == *unit && run.kind == *kind);
+            let matching_run = runs
+                .iter()
+                .rposition(|run| run.unit == *unit && run.kind == *kind);
             let index = matching_run.unwrap_or_else(|| {
-                runs.push(SampleRun { unit: unit.clone().into_owned(), kind: kind.clone().into_owned(), ..SampleRun::default() });
+                runs.push(SampleRun {
+                    unit: unit.clone().into_owned(),
+                    kind: kind.clone().into_owned(),
+                    ..SampleRun::default()
+                });
                 runs.len() - 1
             });
-            overlay_rows(&mut runs[index].rows, rows, if ends_before_range { until - 1 } else { 0 }..until);
+            overlay_rows(
+                &mut runs[index].rows,
+                rows,
+                if ends_before_range { until - 1 } else { 0 }..until,
+            );
         }
     }
 }
 
-/// Returns the gaps that remain under an imported chunk. The chunk's own gaps stay open. They take the imported reason if the existing one
-/// is only `Expired` or `Lost`.
+/// Returns the gaps that remain under an imported chunk. The chunk's own gaps stay open. They take
+/// the imported reason if the existing one is only `Expired` or `Lost`.
 fn fill_gaps(gaps: Vec<Gap>, span: &ChunkSpan) -> Vec<Gap> {
     let mut open = vec![];
-    for gap in gaps.iter().filter(|gap| gap.from_ms < span.to_ms && span.from_ms < gap.to_ms) {
+    for gap in gaps
+        .iter()
+        .filter(|gap| gap.from_ms < span.to_ms && span.from_ms < gap.to_ms)
+    {
         for loss in &span.losses {
             let (from_ms, to_ms) = (gap.from_ms.max(loss.from_ms), gap.to_ms.min(loss.to_ms));
             if from_ms < to_ms {
-                let use_imported_reason = matches!(gap.reason, GapReason::Expired | GapReason::Lost) && loss.reason != GapReason::Expired;
-                let (reason, detail) = if use_imported_reason { (loss.reason, String::new()) } else { (gap.reason, gap.detail.clone()) };
-                open.push(Gap { from_ms, to_ms, reason, detail });
+                let use_imported_reason =
+                    matches!(gap.reason, GapReason::Expired | GapReason::Lost)
+                        && loss.reason != GapReason::Expired;
+                let (reason, detail) = if use_imported_reason {
+                    (loss.reason, String::new())
+                } else {
+                    (gap.reason, gap.detail.clone())
+                };
+                open.push(Gap {
+                    from_ms,
+                    to_ms,
+                    reason,
+                    detail,
+                });
             }
         }
     }
@@ -60,42 +94,84 @@ pub(crate) fn subtract_range(gaps: Vec<Gap>, (from_ms, to_ms): (i64, i64)) -> Ve
         if gap.to_ms <= from_ms || to_ms <= gap.from_ms {
             return [Some(gap), None];
         }
-        let before = Gap { to_ms: from_ms, ..gap.clone() };
-        [before, Gap { from_ms: to_ms, ..gap }].map(|gap| Some(gap).filter(|gap| gap.from_ms < gap.to_ms))
+        let before = Gap {
+            to_ms: from_ms,
+            ..gap.clone()
+        };
+        [
+            before,
+            Gap {
+                from_ms: to_ms,
+                ..gap
+            },
+        ]
+        .map(|gap| Some(gap).filter(|gap| gap.from_ms < gap.to_ms))
     };
     gaps.into_iter().flat_map(cut).flatten().collect()
 }
 
-/// Adds imported rows to `base`. If `base` has only a rollup for an hour, the imported rows of that hour are merged into it.
+/// Adds imported rows to `base`. If `base` has only a rollup for an hour, the imported rows of that
+/// hour are merged into it.
 pub(crate) fn overlay_rows(base: &mut Rows, overlay: &Rows, rows: Range<usize>) {
     if base.rollups.is_empty() {
         return base.extend(overlay, rows);
     }
     let hour = |time: i64| time.div_euclid(HOUR_MS);
-    let rollup_rows: BTreeMap<i64, usize> = base.rollups.keys().map(|row| (hour(base.time_ms[*row]), *row)).collect();
+    let rollup_rows: BTreeMap<i64, usize> = base
+        .rollups
+        .keys()
+        .map(|row| (hour(base.time_ms[*row]), *row))
+        .collect();
     let mut from = rows.start;
     while from < rows.end {
         let current_hour = hour(overlay.time_ms[from]);
-        let until = (from..rows.end).find(|row| hour(overlay.time_ms[*row]) != current_hour).unwrap_or(rows.end);
+        let until = (from..rows.end)
+            .find(|row| hour(overlay.time_ms[*row]) != current_hour)
+            .unwrap_or(rows.end);
         let mut part = Rows::default();
         part.extend(overlay, from..until);
-        let next = overlay.time_ms.get(until).map_or(overlay.time_ms[until - 1] + 1, |next| (*next).min((current_hour + 1) * HOUR_MS));
+        let next = overlay
+            .time_ms
+            .get(until)
+            .map_or(overlay.time_ms[until - 1] + 1, |next| {
+                (*next).min((current_hour + 1) * HOUR_MS)
+            });
         let imported = roll_up(&part, &[], overlay.time_ms[from], next, HOUR_MS);
         match (rollup_rows.get(&current_hour), imported.rollups.get(&0)) {
-            (Some(base_row), Some(rollup)) if imported.value[0].is_finite() => {
-                merge_rollup(base, *base_row, imported.value[0], imported.quality_byte[0], *rollup)
-            }
+            (Some(base_row), Some(rollup)) if imported.value[0].is_finite() => merge_rollup(
+                base,
+                *base_row,
+                imported.value[0],
+                imported.quality_byte[0],
+                *rollup,
+            ),
             _ => base.extend(overlay, from..until),
         }
         from = until;
     }
 }
 
-/// Merges an imported rollup into a recorded one. The import is weighted by its `held_ms`, and the recorded mean by the rest of the hour.
-#[expect(clippy::cast_precision_loss, reason = "an hour in milliseconds is exact in an f64")]
-fn merge_rollup(base: &mut Rows, row: usize, mean: f64, quality_byte: QualityByte, imported: Rollup) {
-    let Some(recorded) = base.rollups.get_mut(&row) else { return };
-    let rest_ms = if base.value[row].is_finite() { (HOUR_MS as f64 - imported.held_ms).clamp(0.0, recorded.held_ms) } else { 0.0 };
+/// Merges an imported rollup into a recorded one. The import is weighted by its `held_ms`, and the
+/// recorded mean by the rest of the hour.
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "an hour in milliseconds is exact in an f64"
+)]
+fn merge_rollup(
+    base: &mut Rows,
+    row: usize,
+    mean: f64,
+    quality_byte: QualityByte,
+    imported: Rollup,
+) {
+    let Some(recorded) = base.rollups.get_mut(&row) else {
+        return;
+    };
+    let rest_ms = if base.value[row].is_finite() {
+        (HOUR_MS as f64 - imported.held_ms).clamp(0.0, recorded.held_ms)
+    } else {
+        0.0
+    };
     let held_ms = imported.held_ms + rest_ms;
     // A remainder of less than a second is a rounding error.
     if rest_ms < 1_000.0 || held_ms <= 0.0 {
@@ -103,7 +179,16 @@ fn merge_rollup(base: &mut Rows, row: usize, mean: f64, quality_byte: QualityByt
         return;
     }
     base.value[row] = (mean * imported.held_ms + base.value[row] * rest_ms) / held_ms;
-    base.quality_byte[row] =
-        if quality_byte.quality_code() > base.quality_byte[row].quality_code() { quality_byte } else { base.quality_byte[row] };
-    *recorded = Rollup { min: imported.min.min(recorded.min), max: imported.max.max(recorded.max), held_ms, ..imported };
+    base.quality_byte[row] = if quality_byte.quality_code() > base.quality_byte[row].quality_code()
+    {
+        quality_byte
+    } else {
+        base.quality_byte[row]
+    };
+    *recorded = Rollup {
+        min: imported.min.min(recorded.min),
+        max: imported.max.max(recorded.max),
+        held_ms,
+        ..imported
+    };
 }

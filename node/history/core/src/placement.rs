@@ -1,7 +1,7 @@
 //! Decides which nodes keep a copy of each segment's history, and which of them answers a request.
 //!
-//! Every node decides for itself from the same inputs. A disagreement loses nothing, because a node that stops keeping a segment deletes
-//! none of its files.
+//! Every node decides for itself from the same inputs. A disagreement loses nothing, because a node
+//! that stops keeping a segment deletes none of its files.
 
 use crate::import::base_segment;
 use labkeeper_model::NodeId;
@@ -65,8 +65,18 @@ impl From<v1::KeptHistory> for KeptHistory {
             (true, false) => HistoryScope::Own,
             (true, true) => HistoryScope::Nothing,
         };
-        let segments = wire.complete.iter().cloned().chain(wire.incomplete).collect();
-        Self { scope, copies: wire.copies, segments, complete: wire.complete.into_iter().collect() }
+        let segments = wire
+            .complete
+            .iter()
+            .cloned()
+            .chain(wire.incomplete)
+            .collect();
+        Self {
+            scope,
+            copies: wire.copies,
+            segments,
+            complete: wire.complete.into_iter().collect(),
+        }
     }
 }
 
@@ -79,10 +89,13 @@ pub struct Candidate {
     pub own: Segments,
 }
 
-/// Returns the nodes that keep a segment. Missing copies are assigned by rendezvous hashing, so a change of one node moves few of them.
+/// Returns the nodes that keep a segment. Missing copies are assigned by rendezvous hashing, so a
+/// change of one node moves few of them.
 #[must_use]
 pub fn assign(segment: &str, candidates: &[Candidate], copies: u32) -> Vec<NodeId> {
-    let usable = candidates.iter().filter(|node| node.scope != HistoryScope::Nothing);
+    let usable = candidates
+        .iter()
+        .filter(|node| node.scope != HistoryScope::Nothing);
     let (fixed, mut spare): (Vec<&Candidate>, Vec<&Candidate>) =
         usable.partition(|node| node.scope == HistoryScope::All || node.own.contains(segment));
     let hash = u64::from(crc32fast::hash(segment.as_bytes()));
@@ -123,22 +136,44 @@ impl Placement {
     /// Returns the nodes that keep a segment, best first.
     #[must_use]
     pub fn sources(&self, segment: &str) -> Vec<Source> {
-        let peers = self.peers.iter().map(|(id, kept)| (Source::Peer(*id), kept));
-        let mut nodes: Vec<_> = peers.chain([(Source::Local, &self.local)]).filter(|(_, kept)| kept.keeps(segment)).collect();
+        let peers = self
+            .peers
+            .iter()
+            .map(|(id, kept)| (Source::Peer(*id), kept));
+        let mut nodes: Vec<_> = peers
+            .chain([(Source::Local, &self.local)])
+            .filter(|(_, kept)| kept.keeps(segment))
+            .collect();
         nodes.sort_by_key(|(source, kept)| {
             let is_complete = kept.complete.contains(segment);
-            (Reverse((is_complete, !is_complete && kept.keeps_all())), *source)
+            (
+                Reverse((is_complete, !is_complete && kept.keeps_all())),
+                *source,
+            )
         });
         nodes.into_iter().map(|(source, _)| source).collect()
     }
 
     /// Returns the node that runs the sinks, which need all segments. It is the leader if possible.
-    pub fn sink_node(&self, me: NodeId, leader: NodeId, has_session: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        let nodes = || self.peers.iter().map(|(id, kept)| (*id, kept)).chain([(me, &self.local)]);
+    pub fn sink_node(
+        &self,
+        me: NodeId,
+        leader: NodeId,
+        has_session: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
+        let nodes = || {
+            self.peers
+                .iter()
+                .map(|(id, kept)| (*id, kept))
+                .chain([(me, &self.local)])
+        };
         if nodes().all(|(id, kept)| id != leader || kept.keeps_all()) {
             return Some(leader);
         }
-        nodes().filter(|(id, kept)| kept.keeps_all() && has_session(*id)).map(|(id, _)| id).min()
+        nodes()
+            .filter(|(id, kept)| kept.keeps_all() && has_session(*id))
+            .map(|(id, _)| id)
+            .min()
     }
 }
 
@@ -147,7 +182,13 @@ mod tests {
     use super::*;
 
     fn areas() -> Vec<Candidate> {
-        (0..30).map(|n| Candidate { id: NodeId(n), scope: HistoryScope::Own, own: [format!("area-{n}")].into() }).collect()
+        (0..30)
+            .map(|n| Candidate {
+                id: NodeId(n),
+                scope: HistoryScope::Own,
+                own: [format!("area-{n}")].into(),
+            })
+            .collect()
     }
 
     #[test]
@@ -155,10 +196,19 @@ mod tests {
         let mut load = BTreeMap::<NodeId, usize>::new();
         for n in 0..30 {
             let segment = format!("area-{n}");
-            let (before, after) = (assign(&segment, &areas(), 3), assign(&segment, &areas()[1..], 3));
+            let (before, after) = (
+                assign(&segment, &areas(), 3),
+                assign(&segment, &areas()[1..], 3),
+            );
             assert_eq!((before[0], before.len(), after.len()), (NodeId(n), 3, 3));
-            assert!(before.iter().all(|id| *id == NodeId(0) || after.contains(id)));
-            before.iter().for_each(|id| *load.entry(*id).or_default() += 1);
+            assert!(
+                before
+                    .iter()
+                    .all(|id| *id == NodeId(0) || after.contains(id))
+            );
+            before
+                .iter()
+                .for_each(|id| *load.entry(*id).or_default() += 1);
         }
         assert!(load.values().all(|count| *count <= 10), "{load:?}");
     }
@@ -173,14 +223,36 @@ mod tests {
 
     #[test]
     fn complete_copy_answers_first_and_sinks_run_on_a_full_node() {
-        let fetching = KeptHistory { scope: HistoryScope::Own, segments: ["cryo".to_owned()].into(), ..KeptHistory::default() };
-        let complete = KeptHistory { complete: fetching.segments.clone(), ..fetching.clone() };
-        assert_eq!(KeptHistory::from(v1::KeptHistory::from(&complete)), complete);
-        let mut placement = Placement { local: fetching, peers: [(NodeId(2), complete)].into(), ..Placement::default() };
-        assert_eq!(placement.sources("cryo"), [Source::Peer(NodeId(2)), Source::Local]);
+        let fetching = KeptHistory {
+            scope: HistoryScope::Own,
+            segments: ["cryo".to_owned()].into(),
+            ..KeptHistory::default()
+        };
+        let complete = KeptHistory {
+            complete: fetching.segments.clone(),
+            ..fetching.clone()
+        };
+        assert_eq!(
+            KeptHistory::from(v1::KeptHistory::from(&complete)),
+            complete
+        );
+        let mut placement = Placement {
+            local: fetching,
+            peers: [(NodeId(2), complete)].into(),
+            ..Placement::default()
+        };
+        assert_eq!(
+            placement.sources("cryo"),
+            [Source::Peer(NodeId(2)), Source::Local]
+        );
         assert!(placement.sources("hall").is_empty());
         assert_eq!(placement.sink_node(NodeId(1), NodeId(2), |_| true), None);
-        placement.peers.extend([3, 4].map(|id| (NodeId(id), KeptHistory::default())));
-        assert_eq!([2, 4].map(|leader| placement.sink_node(NodeId(1), NodeId(leader), |_| true)), [Some(NodeId(3)), Some(NodeId(4))]);
+        placement
+            .peers
+            .extend([3, 4].map(|id| (NodeId(id), KeptHistory::default())));
+        assert_eq!(
+            [2, 4].map(|leader| placement.sink_node(NodeId(1), NodeId(leader), |_| true)),
+            [Some(NodeId(3)), Some(NodeId(4))]
+        );
     }
 }

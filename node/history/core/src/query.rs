@@ -5,9 +5,9 @@
 //!   samples      . . . . . . . .   . . . .    no owner    . . .
 //! ```
 //!
-//! Where two owners recorded the same period, the later owner takes precedence from its first record on. A partitioned owner keeps
-//! recording for a while, and its samples must not mix with those of its successor. Imported samples are overlaid on top of all recorded
-//! ones.
+//! Where two owners recorded the same period, the later owner takes precedence from its first
+//! record on. A partitioned owner keeps recording for a while, and its samples must not mix with
+//! those of its successor. Imported samples are overlaid on top of all recorded ones.
 
 use crate::gap::{Gap, GapReason, OF_ONE_TAG, normalize_gaps};
 use crate::head::Chunk;
@@ -20,8 +20,8 @@ use labkeeper_model::Epoch;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// How old the newest record may be before the time since then is a gap. An owner writes a record at least every ten seconds, even without
-/// new samples, and replication takes a second or two.
+/// How old the newest record may be before the time since then is a gap. An owner writes a record
+/// at least every ten seconds, even without new samples, and replication takes a second or two.
 const SILENCE_MS_MAX: i64 = 15_000;
 /// A block can be a minute old when it is pushed. This allows another minute in the queues.
 const BLOCK_AGE_MS_MAX: i64 = 120_000;
@@ -32,7 +32,8 @@ pub struct SampleRun {
     pub unit: String,
     /// The tag's value type, such as "f32".
     pub kind: String,
-    /// The samples. The first may precede the queried range: it is the value that was in effect at the start of the range.
+    /// The samples. The first may precede the queried range: it is the value that was in effect at
+    /// the start of the range.
     pub rows: Rows,
 }
 
@@ -54,13 +55,15 @@ pub struct QueryContext {
     pub epoch: Epoch,
     /// Name of the node that controls the segment. Empty if there is none.
     pub owner: String,
-    /// The epochs for which another node has more records than this node, each with the name of that node.
+    /// The epochs for which another node has more records than this node, each with the name of
+    /// that node.
     pub peers_ahead: BTreeMap<Epoch, String>,
     /// Whether another node may have data that this node lacks.
     pub peers_may_have_more: bool,
 }
 
-/// The data of one tag in one source: a chunk in memory or a file of chunks. Each chunk must appear in only one part.
+/// The data of one tag in one source: a chunk in memory or a file of chunks. Each chunk must appear
+/// in only one part.
 #[derive(Clone, Debug, Default)]
 pub struct TagPart<'c> {
     /// The chunks, sorted by epoch and first record.
@@ -98,35 +101,70 @@ impl<'c> TagPart<'c> {
     pub fn from_chunk(chunk: &'c Chunk, tag: &str) -> Self {
         let recorded = chunk.tag(tag);
         let ChunkHeader { node, cause, .. } = &chunk.table.header;
-        let tag = chunk.tag_header(tag).map_or("", |header| header.tag.as_str());
-        let info = ChunkInfo { span: &chunk.span, node, cause, is_recorded: recorded.is_some(), tag };
+        let tag = chunk
+            .tag_header(tag)
+            .map_or("", |header| header.tag.as_str());
+        let info = ChunkInfo {
+            span: &chunk.span,
+            node,
+            cause,
+            is_recorded: recorded.is_some(),
+            tag,
+        };
         let piece = recorded.map(|(header, rows)| TagPiece {
             unit: Cow::Borrowed(&header.unit),
             kind: Cow::Borrowed(&header.kind),
             rows: Cow::Owned(rows),
         });
-        Self { chunks: vec![info], pieces: piece.into_iter().collect() }
+        Self {
+            chunks: vec![info],
+            pieces: piece.into_iter().collect(),
+        }
     }
 }
 
 /// Builds the result for `from <= time < to`.
 #[must_use]
-pub fn build_result(parts: Vec<TagPart<'_>>, from_ms: i64, to_ms: i64, context: &QueryContext) -> QueryResult {
+pub fn build_result(
+    parts: Vec<TagPart<'_>>,
+    from_ms: i64,
+    to_ms: i64,
+    context: &QueryContext,
+) -> QueryResult {
     assemble(parts, (from_ms, to_ms), context, false)
 }
 
-/// Builds the result for a setpoint series. It contains only changes. Periods without an owner are not gaps, because the setpoint stayed in
-/// effect.
+/// Builds the result for a setpoint series. It contains only changes. Periods without an owner are
+/// not gaps, because the setpoint stayed in effect.
 #[must_use]
-pub fn build_setpoint_result(parts: Vec<TagPart<'_>>, from_ms: i64, to_ms: i64, context: &QueryContext) -> QueryResult {
+pub fn build_setpoint_result(
+    parts: Vec<TagPart<'_>>,
+    from_ms: i64,
+    to_ms: i64,
+    context: &QueryContext,
+) -> QueryResult {
     assemble(parts, (from_ms, to_ms), context, true)
 }
 
-fn assemble(mut parts: Vec<TagPart<'_>>, (from_ms, to_ms): (i64, i64), context: &QueryContext, is_setpoint: bool) -> QueryResult {
+fn assemble(
+    mut parts: Vec<TagPart<'_>>,
+    (from_ms, to_ms): (i64, i64),
+    context: &QueryContext,
+    is_setpoint: bool,
+) -> QueryResult {
     let to_ms = to_ms.min(context.now_ms);
     parts.sort_by_key(|part| part.chunks.first().map(|chunk| chunk.span.key()));
-    let imported = parts.split_off(parts.partition_point(|part| !part.chunks.first().is_some_and(|chunk| chunk.span.is_imported())));
-    let mut chunks: Vec<ChunkInfo<'_>> = parts.iter().flat_map(|part| &part.chunks).copied().collect();
+    let imported = parts.split_off(parts.partition_point(|part| {
+        !part
+            .chunks
+            .first()
+            .is_some_and(|chunk| chunk.span.is_imported())
+    }));
+    let mut chunks: Vec<ChunkInfo<'_>> = parts
+        .iter()
+        .flat_map(|part| &part.chunks)
+        .copied()
+        .collect();
     chunks.sort_by_key(|chunk| chunk.span.key());
     // The time of each owner's first record. There are few owners but thousands of chunks.
     let mut owners: Vec<(Epoch, i64)> = chunks
@@ -134,26 +172,49 @@ fn assemble(mut parts: Vec<TagPart<'_>>, (from_ms, to_ms): (i64, i64), context: 
         .filter_map(|same_epoch| same_epoch.first())
         .map(|first| (first.span.epoch, first.span.from_ms))
         .collect();
-    // After the site's time was set back, a later owner starts before earlier owners. It then supersedes all of them.
+    // After the site's time was set back, a later owner starts before earlier owners. It then
+    // supersedes all of them.
     for index in (1..owners.len()).rev() {
         owners[index - 1].1 = owners[index - 1].1.min(owners[index].1);
     }
     let successor_start_ms = |epoch: Epoch| {
-        owners.get(owners.partition_point(|(owner_epoch, _)| *owner_epoch <= epoch)).map_or(i64::MAX, |(_, from_ms)| *from_ms)
+        owners
+            .get(owners.partition_point(|(owner_epoch, _)| *owner_epoch <= epoch))
+            .map_or(i64::MAX, |(_, from_ms)| *from_ms)
     };
     let end_ms = |span: &ChunkSpan| span.to_ms.min(successor_start_ms(span.epoch));
     let (mut runs, mut gaps): (Vec<SampleRun>, Vec<Gap>) = (vec![], vec![]);
     for (index, chunk) in chunks.iter().enumerate() {
         let previous = index.checked_sub(1).map(|previous| chunks[previous].span);
-        // A new owner also records the setpoints that were committed since the previous owner stopped.
+        // A new owner also records the setpoints that were committed since the previous owner
+        // stopped.
         let is_missing = |gap: &Gap| !is_setpoint || gap.reason != GapReason::NoOwner;
         // A partitioned owner keeps reporting gaps for periods that its successor has recorded.
-        let clip = |gap: Gap| Gap { to_ms: gap.to_ms.min(successor_start_ms(chunk.span.epoch)), ..gap };
-        let widen = |gap: Gap| Gap { from_ms: end_of_blocks(&chunks[..index], gap.from_ms), ..gap };
-        gaps.extend(gap_before(previous.map(|span| (span, end_ms(span))), chunk, context).filter(is_missing).map(widen).map(clip));
+        let clip = |gap: Gap| Gap {
+            to_ms: gap.to_ms.min(successor_start_ms(chunk.span.epoch)),
+            ..gap
+        };
+        let widen = |gap: Gap| Gap {
+            from_ms: end_of_blocks(&chunks[..index], gap.from_ms),
+            ..gap
+        };
+        gaps.extend(
+            gap_before(previous.map(|span| (span, end_ms(span))), chunk, context)
+                .filter(is_missing)
+                .map(widen)
+                .map(clip),
+        );
         if chunk.is_recorded {
-            let losses = chunk.span.losses.iter().filter(|loss| loss.tag.as_deref().is_none_or(|tag| tag == chunk.tag));
-            gaps.extend(losses.map(|loss| gap_from_loss(loss, chunk.cause)).map(clip));
+            let losses = chunk
+                .span
+                .losses
+                .iter()
+                .filter(|loss| loss.tag.as_deref().is_none_or(|tag| tag == chunk.tag));
+            gaps.extend(
+                losses
+                    .map(|loss| gap_from_loss(loss, chunk.cause))
+                    .map(clip),
+            );
         } else {
             gaps.push(Gap {
                 from_ms: chunk.span.from_ms,
@@ -163,105 +224,213 @@ fn assemble(mut parts: Vec<TagPart<'_>>, (from_ms, to_ms): (i64, i64), context: 
             });
         }
     }
-    gaps.extend(trailing_gap(chunks.last().map(|last| (last.span, end_ms(last.span))), context));
+    gaps.extend(trailing_gap(
+        chunks.last().map(|last| (last.span, end_ms(last.span))),
+        context,
+    ));
     for part in &parts {
-        let Some(last) = part.chunks.last() else { continue };
+        let Some(last) = part.chunks.last() else {
+            continue;
+        };
         let until_ms = successor_start_ms(last.span.epoch).min(to_ms);
         // If a part ends before the range starts, only its last value can still be in effect.
         let ends_before_range = end_ms(last.span) < from_ms;
         for TagPiece { unit, kind, rows } in &part.pieces {
-            if runs.last().is_none_or(|last| last.unit != *unit || last.kind != *kind) {
-                runs.push(SampleRun { unit: unit.clone().into_owned(), kind: kind.clone().into_owned(), ..SampleRun::default() });
+            if runs
+                .last()
+                .is_none_or(|last| last.unit != *unit || last.kind != *kind)
+            {
+                runs.push(SampleRun {
+                    unit: unit.clone().into_owned(),
+                    kind: kind.clone().into_owned(),
+                    ..SampleRun::default()
+                });
             }
             let until = rows.time_ms.partition_point(|time| *time < until_ms);
             if let (Some(run), true) = (runs.last_mut(), until > 0) {
                 if ends_before_range {
                     run.rows = Rows::default();
                 }
-                run.rows.extend(rows, if ends_before_range { until - 1 } else { 0 }..until);
+                run.rows
+                    .extend(rows, if ends_before_range { until - 1 } else { 0 }..until);
             }
         }
     }
     if is_setpoint {
         // The first chunk also holds setpoints that were committed before it began.
-        let since_ms = runs.iter().flat_map(|run| &run.rows.time_ms).min().copied().unwrap_or(i64::MAX);
-        gaps.iter_mut().filter(|gap| gap.reason == GapReason::Expired).for_each(|gap| gap.to_ms = gap.to_ms.min(since_ms));
+        let since_ms = runs
+            .iter()
+            .flat_map(|run| &run.rows.time_ms)
+            .min()
+            .copied()
+            .unwrap_or(i64::MAX);
+        gaps.iter_mut()
+            .filter(|gap| gap.reason == GapReason::Expired)
+            .for_each(|gap| gap.to_ms = gap.to_ms.min(since_ms));
     }
     overlay::apply(&imported, (from_ms, to_ms), &mut runs, &mut gaps);
-    runs.iter_mut().for_each(|run| trim_start(&mut run.rows, from_ms, &gaps));
+    runs.iter_mut()
+        .for_each(|run| trim_start(&mut run.rows, from_ms, &gaps));
     runs.retain(|run| !run.rows.is_empty());
     if is_setpoint {
-        runs.iter_mut().for_each(|run| remove_repetitions(&mut run.rows, &gaps));
+        runs.iter_mut()
+            .for_each(|run| remove_repetitions(&mut run.rows, &gaps));
     }
     if !imported.is_empty() {
         runs.sort_by_key(|run| run.rows.time_ms.first().copied());
     }
-    QueryResult { runs, gaps: normalize_gaps(gaps, from_ms, to_ms) }
+    QueryResult {
+        runs,
+        gaps: normalize_gaps(gaps, from_ms, to_ms),
+    }
 }
 
-/// Returns the time from which a tag lacks samples if its records end at `end_ms`. A block that was never written can be older than that.
+/// Returns the time from which a tag lacks samples if its records end at `end_ms`. A block that was
+/// never written can be older than that.
 fn end_of_blocks(chunks: &[ChunkInfo<'_>], end_ms: i64) -> i64 {
-    let (epoch, since_ms) = (chunks.last().map(|last| last.span.epoch), end_ms.saturating_sub(BLOCK_AGE_MS_MAX));
-    let mut recent = chunks.iter().rev().take_while(|chunk| Some(chunk.span.epoch) == epoch && chunk.span.to_ms >= since_ms);
+    let (epoch, since_ms) = (
+        chunks.last().map(|last| last.span.epoch),
+        end_ms.saturating_sub(BLOCK_AGE_MS_MAX),
+    );
+    let mut recent = chunks
+        .iter()
+        .rev()
+        .take_while(|chunk| Some(chunk.span.epoch) == epoch && chunk.span.to_ms >= since_ms);
     let last_ms = recent.find_map(|chunk| chunk.span.block_ends.last_before(chunk.tag, u64::MAX));
-    last_ms.map_or(end_ms, |last_ms| last_ms.saturating_add(1).clamp(since_ms, end_ms))
+    last_ms.map_or(end_ms, |last_ms| {
+        last_ms.saturating_add(1).clamp(since_ms, end_ms)
+    })
 }
 
 /// Converts a loss that a chunk recorded into a gap.
 fn gap_from_loss(loss: &Loss, cause: &str) -> Gap {
     let detail = match loss.reason {
         GapReason::NoOwner if cause == READ_ONLY_CAUSE => cause.to_owned(),
-        _ if loss.tag.is_some() && loss.samples == 0 => format!("an unknown number of {OF_ONE_TAG}"),
+        _ if loss.tag.is_some() && loss.samples == 0 => {
+            format!("an unknown number of {OF_ONE_TAG}")
+        }
         _ if loss.tag.is_some() => format!("{} {OF_ONE_TAG}", loss.samples),
         _ if loss.samples > 0 => format!("{} samples of the segment", loss.samples),
         _ => String::new(),
     };
-    Gap { from_ms: loss.from_ms, to_ms: loss.to_ms, reason: loss.reason, detail }
+    Gap {
+        from_ms: loss.from_ms,
+        to_ms: loss.to_ms,
+        reason: loss.reason,
+        detail,
+    }
 }
 
-/// Returns the gap before a chunk, if any. `previous` is the preceding chunk and the time until which it is in effect.
-fn gap_before(previous: Option<(&ChunkSpan, i64)>, chunk: &ChunkInfo<'_>, context: &QueryContext) -> Option<Gap> {
-    let gap = |from_ms, (reason, detail)| Some(Gap { from_ms, to_ms: chunk.span.from_ms, reason, detail });
-    let Some((previous, end_ms)) = previous else { return gap(i64::MIN, (GapReason::Expired, String::new())) };
+/// Returns the gap before a chunk, if any. `previous` is the preceding chunk and the time until
+/// which it is in effect.
+fn gap_before(
+    previous: Option<(&ChunkSpan, i64)>,
+    chunk: &ChunkInfo<'_>,
+    context: &QueryContext,
+) -> Option<Gap> {
+    let gap = |from_ms, (reason, detail)| {
+        Some(Gap {
+            from_ms,
+            to_ms: chunk.span.from_ms,
+            reason,
+            detail,
+        })
+    };
+    let Some((previous, end_ms)) = previous else {
+        return gap(i64::MIN, (GapReason::Expired, String::new()));
+    };
     // The missing records are attributed to the node that recorded the next chunk.
     let missing = || {
-        if context.peers_may_have_more { (GapReason::NotHere, format!("from {}", chunk.node)) } else { (GapReason::Lost, String::new()) }
+        if context.peers_may_have_more {
+            (GapReason::NotHere, format!("from {}", chunk.node))
+        } else {
+            (GapReason::Lost, String::new())
+        }
     };
     // An owner that could not write skips record numbers and records the loss itself.
-    let is_explained = chunk.span.losses.iter().any(|loss| loss.explains_records_after(end_ms));
+    let is_explained = chunk
+        .span
+        .losses
+        .iter()
+        .any(|loss| loss.explains_records_after(end_ms));
     if previous.epoch == chunk.span.epoch {
-        return if previous.next == chunk.span.first || is_explained { None } else { gap(end_ms, missing()) };
+        return if previous.next == chunk.span.first || is_explained {
+            None
+        } else {
+            gap(end_ms, missing())
+        };
     }
-    let begins_with_a_loss = chunk.span.losses.iter().any(|loss| loss.reason == GapReason::Disk);
-    match context.peers_ahead.range(previous.epoch..chunk.span.epoch).next() {
+    let begins_with_a_loss = chunk
+        .span
+        .losses
+        .iter()
+        .any(|loss| loss.reason == GapReason::Disk);
+    match context
+        .peers_ahead
+        .range(previous.epoch..chunk.span.epoch)
+        .next()
+    {
         Some((_, node)) => gap(end_ms, (GapReason::NotHere, format!("from {node}"))),
-        // A stream starts at record 0, so earlier records existed. The exception is an owner whose disk was full from the start.
-        None if chunk.span.first > 0 && !is_explained && (context.peers_may_have_more || !begins_with_a_loss) => gap(end_ms, missing()),
+        // A stream starts at record 0, so earlier records existed. The exception is an owner whose
+        // disk was full from the start.
+        None if chunk.span.first > 0
+            && !is_explained
+            && (context.peers_may_have_more || !begins_with_a_loss) =>
+        {
+            gap(end_ms, missing())
+        }
         None => gap(end_ms, (GapReason::NoOwner, chunk.cause.to_owned())),
     }
 }
 
-/// Returns the gap after the last chunk, if any. `last` is that chunk and the time until which it is in effect.
+/// Returns the gap after the last chunk, if any. `last` is that chunk and the time until which it
+/// is in effect.
 fn trailing_gap(last: Option<(&ChunkSpan, i64)>, context: &QueryContext) -> Option<Gap> {
     let Some((last, end_ms)) = last else {
-        return Some(Gap { from_ms: i64::MIN, to_ms: context.now_ms, reason: GapReason::Expired, detail: String::new() });
+        return Some(Gap {
+            from_ms: i64::MIN,
+            to_ms: context.now_ms,
+            reason: GapReason::Expired,
+            detail: String::new(),
+        });
     };
-    let gap = |reason, detail| Some(Gap { from_ms: end_ms, to_ms: context.now_ms, reason, detail });
+    let gap = |reason, detail| {
+        Some(Gap {
+            from_ms: end_ms,
+            to_ms: context.now_ms,
+            reason,
+            detail,
+        })
+    };
     let peer_ahead = context.peers_ahead.range(last.epoch..).next();
     match peer_ahead {
         None if context.owner.is_empty() => gap(GapReason::NoOwner, String::new()),
-        None if context.epoch != last.epoch => gap(GapReason::NoOwner, format!("{} is taking it over", context.owner)),
+        None if context.epoch != last.epoch => gap(
+            GapReason::NoOwner,
+            format!("{} is taking it over", context.owner),
+        ),
         _ if context.now_ms - end_ms <= SILENCE_MS_MAX => None,
-        peer_ahead => gap(GapReason::NotHere, format!("from {}", peer_ahead.map_or(&context.owner, |(_, node)| node))),
+        peer_ahead => gap(
+            GapReason::NotHere,
+            format!(
+                "from {}",
+                peer_ahead.map_or(&context.owner, |(_, node)| node)
+            ),
+        ),
     }
 }
 
-/// Removes the rows before `from_ms`, but keeps the last of them if its value was still in effect at that time.
+/// Removes the rows before `from_ms`, but keeps the last of them if its value was still in effect
+/// at that time.
 fn trim_start(rows: &mut Rows, from_ms: i64, gaps: &[Gap]) {
     rows.sort_and_dedup();
     let first = rows.time_ms.partition_point(|time| *time < from_ms);
-    let Some(last) = first.checked_sub(1) else { return };
-    let is_known = gaps.iter().all(|gap| gap.to_ms <= rows.time_ms[last].max(gap.from_ms) || gap.from_ms > from_ms);
+    let Some(last) = first.checked_sub(1) else {
+        return;
+    };
+    let is_known = gaps
+        .iter()
+        .all(|gap| gap.to_ms <= rows.time_ms[last].max(gap.from_ms) || gap.from_ms > from_ms);
     let rest = std::mem::take(rows);
     rows.extend(&rest, if is_known { last } else { first }..rest.len());
 }

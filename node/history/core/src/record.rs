@@ -4,7 +4,8 @@
 //!   length, 4 | crc32, 4 | HistoryRecord            little endian; the length covers the bytes after the checksum
 //! ```
 //!
-//! In a record with 10,000 samples of a typical lab, each sample takes 4.7 bytes. A record with a single sample takes about 100 bytes.
+//! In a record with 10,000 samples of a typical lab, each sample takes 4.7 bytes. A record with a
+//! single sample takes about 100 bytes.
 
 use crate::StreamId;
 use crate::gap::GapReason;
@@ -29,7 +30,8 @@ pub struct Record {
     pub stream: StreamId,
     /// The record's sequence number in the stream.
     pub number: u64,
-    /// All samples up to this time are in this record or an earlier one, except those of a block that arrives later. UTC, milliseconds.
+    /// All samples up to this time are in this record or an earlier one, except those of a block
+    /// that arrives later. UTC, milliseconds.
     pub until_ms: i64,
     pub body: RecordBody,
 }
@@ -45,8 +47,8 @@ pub enum RecordBody {
     Loss(Loss),
 }
 
-/// The cause in the header of a chunk that was recorded during read-only polling. The text is stored in journals and files and compared
-/// when they are read, so it must not change.
+/// The cause in the header of a chunk that was recorded during read-only polling. The text is
+/// stored in journals and files and compared when they are read, so it must not change.
 pub const READ_ONLY_CAUSE: &str = "from then on it was only read, as the site had no majority";
 
 /// The metadata that is needed to interpret the samples of a chunk.
@@ -101,7 +103,8 @@ pub struct Loss {
 }
 
 impl Loss {
-    /// Returns whether this loss explains why the records after `end_ms` are missing. An overload skips no records.
+    /// Returns whether this loss explains why the records after `end_ms` are missing. An overload
+    /// skips no records.
     pub(crate) fn explains_records_after(&self, end_ms: i64) -> bool {
         self.reason != GapReason::Overload && self.from_ms <= end_ms
     }
@@ -131,7 +134,8 @@ impl Record {
             number: self.number,
             time_unix_ms: self.until_ms,
             body_bytes: u32::try_from(body.len()).unwrap_or(u32::MAX),
-            // Compression fails only if memory runs out, which any other allocation could do as well.
+            // Compression fails only if memory runs out, which any other allocation could do as
+            // well.
             body: zstd::bulk::compress(&body, 1).unwrap_or_default(),
         };
         let start = to.len();
@@ -140,17 +144,27 @@ impl Record {
         let _ = record.encode(to);
         let length = to.len() - start - HEADER_BYTES;
         let crc = crc32fast::hash(&to[start + HEADER_BYTES..]);
-        to[start..start + 4].copy_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes());
+        to[start..start + 4]
+            .copy_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes());
         to[start + 4..start + HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     }
 
-    /// Returns the stream and the number of the record at the start of `bytes`, and the bytes after it. Does not check the record's body.
+    /// Returns the stream and the number of the record at the start of `bytes`, and the bytes after
+    /// it. Does not check the record's body.
     #[must_use]
     pub fn peek(bytes: &[u8]) -> Option<(StreamId, u64, &[u8])> {
         let (&[l0, l1, l2, l3, ..], rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
-        let (message, rest) = rest.split_at_checked(usize::try_from(u32::from_le_bytes([l0, l1, l2, l3])).ok()?)?;
+        let (message, rest) =
+            rest.split_at_checked(usize::try_from(u32::from_le_bytes([l0, l1, l2, l3])).ok()?)?;
         let record = v1::HistoryRecord::decode(message).ok()?;
-        Some((StreamId { segment: record.segment, epoch: Epoch(record.epoch) }, record.number, rest))
+        Some((
+            StreamId {
+                segment: record.segment,
+                epoch: Epoch(record.epoch),
+            },
+            record.number,
+            rest,
+        ))
     }
 
     /// Decodes the record at the start of `bytes`. Returns it with its encoded length.
@@ -158,85 +172,178 @@ impl Record {
     /// # Errors
     /// Returns [`RecordError`] if no complete and intact record starts there.
     pub fn read(bytes: &[u8]) -> Result<(Self, usize), RecordError> {
-        let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or(RecordError::End)?;
+        let (header, rest) = bytes
+            .split_first_chunk::<HEADER_BYTES>()
+            .ok_or(RecordError::End)?;
         let [l0, l1, l2, l3, c0, c1, c2, c3] = *header;
         let length = usize::try_from(u32::from_le_bytes([l0, l1, l2, l3])).unwrap_or(usize::MAX);
         // A valid record is never empty, because it contains at least its segment name.
-        let message = rest.get(..length).filter(|message| !message.is_empty()).ok_or(RecordError::End)?;
+        let message = rest
+            .get(..length)
+            .filter(|message| !message.is_empty())
+            .ok_or(RecordError::End)?;
         let end = HEADER_BYTES + length;
         let intact = crc32fast::hash(message) == u32::from_le_bytes([c0, c1, c2, c3]);
-        let record = Some(message).filter(|_| intact).and_then(|message| decode(message).ok().flatten());
-        record.map(|record| (record, end)).ok_or(RecordError::Corrupt(end))
+        let record = Some(message)
+            .filter(|_| intact)
+            .and_then(|message| decode(message).ok().flatten());
+        record
+            .map(|record| (record, end))
+            .ok_or(RecordError::Corrupt(end))
     }
 }
 
 /// Returns `None` if the body is invalid or of a kind that this version does not know.
 fn decode(message: &[u8]) -> Result<Option<Record>, prost::DecodeError> {
-    let v1::HistoryRecord { segment, epoch, number, time_unix_ms, body_bytes, body } = v1::HistoryRecord::decode(message)?;
+    let v1::HistoryRecord {
+        segment,
+        epoch,
+        number,
+        time_unix_ms,
+        body_bytes,
+        body,
+    } = v1::HistoryRecord::decode(message)?;
     let size = usize::try_from(body_bytes).unwrap_or(usize::MAX);
-    let Some(body) = Some(body).filter(|_| size <= BODY_BYTES_MAX).and_then(|body| zstd::bulk::decompress(&body, size).ok()) else {
+    let Some(body) = Some(body)
+        .filter(|_| size <= BODY_BYTES_MAX)
+        .and_then(|body| zstd::bulk::decompress(&body, size).ok())
+    else {
         return Ok(None);
     };
     let decoded = match v1::HistoryBody::decode(&body[..])?.kind {
         Some(Kind::Chunk(header)) => Some(RecordBody::Chunk(header.into())),
-        Some(Kind::Samples(columns)) => decode_samples(columns, time_unix_ms).map(RecordBody::Samples),
+        Some(Kind::Samples(columns)) => {
+            decode_samples(columns, time_unix_ms).map(RecordBody::Samples)
+        }
         Some(Kind::Loss(loss)) => Some(RecordBody::Loss(loss.into())),
         None => None,
     };
-    Ok(decoded.map(|decoded| Record { stream: StreamId { segment, epoch: Epoch(epoch) }, number, until_ms: time_unix_ms, body: decoded }))
+    Ok(decoded.map(|decoded| Record {
+        stream: StreamId {
+            segment,
+            epoch: Epoch(epoch),
+        },
+        number,
+        until_ms: time_unix_ms,
+        body: decoded,
+    }))
 }
 
-/// Encodes samples as columns. The values are transposed into byte planes, because the same byte of different values is often similar and
-/// compresses well.
+/// Encodes samples as columns. The values are transposed into byte planes, because the same byte of
+/// different values is often similar and compresses well.
 fn encode_samples(samples: &[TagSample], until_ms: i64) -> v1::HistorySamplesRecord {
-    /// The number of values that are transposed together. A block stays in the CPU cache until all of its bytes are placed.
+    /// The number of values that are transposed together. A block stays in the CPU cache until all
+    /// of its bytes are placed.
     const BLOCK: usize = 512;
     // The plane length must not be zero, even without samples.
     let count = samples.len().max(1);
     let mut previous_tag = 0;
-    let tag_delta = |sample: &TagSample| sample.tag.wrapping_sub(std::mem::replace(&mut previous_tag, sample.tag)).to_le_bytes();
-    let before_ms = |sample: &TagSample| u32::try_from(until_ms.saturating_sub(sample.time_ms)).unwrap_or(0).to_le_bytes();
+    let tag_delta = |sample: &TagSample| {
+        sample
+            .tag
+            .wrapping_sub(std::mem::replace(&mut previous_tag, sample.tag))
+            .to_le_bytes()
+    };
+    let before_ms = |sample: &TagSample| {
+        u32::try_from(until_ms.saturating_sub(sample.time_ms))
+            .unwrap_or(0)
+            .to_le_bytes()
+    };
     let mut planes = vec![0; 8 * samples.len()];
     for (block, samples) in samples.chunks(BLOCK).enumerate() {
         let mut numbers = [[0; 8]; BLOCK];
-        numbers.iter_mut().zip(samples).for_each(|(number, sample)| *number = sample.value.number.to_le_bytes());
+        numbers
+            .iter_mut()
+            .zip(samples)
+            .for_each(|(number, sample)| *number = sample.value.number.to_le_bytes());
         for (byte, plane) in planes.chunks_exact_mut(count).enumerate() {
             let plane = plane[block * BLOCK..].iter_mut();
-            plane.zip(&numbers[..samples.len()]).for_each(|(to, number)| *to = number[byte]);
+            plane
+                .zip(&numbers[..samples.len()])
+                .for_each(|(to, number)| *to = number[byte]);
         }
     }
     v1::HistorySamplesRecord {
-        tag: samples.iter().map(tag_delta).collect::<Vec<_>>().into_flattened(),
-        before_ms: samples.iter().map(before_ms).collect::<Vec<_>>().into_flattened(),
+        tag: samples
+            .iter()
+            .map(tag_delta)
+            .collect::<Vec<_>>()
+            .into_flattened(),
+        before_ms: samples
+            .iter()
+            .map(before_ms)
+            .collect::<Vec<_>>()
+            .into_flattened(),
         value: planes,
-        mark: samples.iter().map(|sample| sample.value.quality_byte.0).collect(),
-        text: samples.iter().filter_map(|sample| sample.value.text.clone()).collect(),
+        mark: samples
+            .iter()
+            .map(|sample| sample.value.quality_byte.0)
+            .collect(),
+        text: samples
+            .iter()
+            .filter_map(|sample| sample.value.text.clone())
+            .collect(),
     }
 }
 
 /// Decodes sample columns. Returns `None` if their lengths are inconsistent.
 fn decode_samples(columns: v1::HistorySamplesRecord, until_ms: i64) -> Option<Vec<TagSample>> {
     let count = columns.mark.len();
-    let is_consistent = columns.tag.len() == 4 * count && columns.before_ms.len() == 4 * count && columns.value.len() == 8 * count;
+    let is_consistent = columns.tag.len() == 4 * count
+        && columns.before_ms.len() == 4 * count
+        && columns.value.len() == 8 * count;
     let mut texts = columns.text.into_iter();
-    let (tags, times) = (columns.tag.as_chunks::<4>().0, columns.before_ms.as_chunks::<4>().0);
+    let (tags, times) = (
+        columns.tag.as_chunks::<4>().0,
+        columns.before_ms.as_chunks::<4>().0,
+    );
     let mut tag = 0_u32;
     let sample = |(index, quality_byte): (usize, &u8)| {
         tag = tag.wrapping_add(u32::from_le_bytes(tags[index]));
         let quality_byte = QualityByte(*quality_byte);
-        let number = f64::from_le_bytes(std::array::from_fn(|byte| columns.value[byte * count + index]));
-        let text = if quality_byte.is_text() { Some(texts.next()?) } else { None };
+        let number = f64::from_le_bytes(std::array::from_fn(|byte| {
+            columns.value[byte * count + index]
+        }));
+        let text = if quality_byte.is_text() {
+            Some(texts.next()?)
+        } else {
+            None
+        };
         let time_ms = until_ms.saturating_sub(u32::from_le_bytes(times[index]).into());
-        Some(TagSample { tag, time_ms, value: StoredValue { number, quality_byte, text } })
+        Some(TagSample {
+            tag,
+            time_ms,
+            value: StoredValue {
+                number,
+                quality_byte,
+                text,
+            },
+        })
     };
-    if is_consistent { columns.mark.iter().enumerate().map(sample).collect() } else { None }
+    if is_consistent {
+        columns.mark.iter().enumerate().map(sample).collect()
+    } else {
+        None
+    }
 }
 
 impl From<&ChunkHeader> for v1::HistoryChunkRecord {
     fn from(header: &ChunkHeader) -> Self {
         let tag = |tag: &TagHeader| {
-            let TagHeader { number, tag, unit, kind, every_ms } = tag.clone();
-            v1::HistoryTagRecord { number, tag, unit, r#type: kind, every_ms }
+            let TagHeader {
+                number,
+                tag,
+                unit,
+                kind,
+                every_ms,
+            } = tag.clone();
+            v1::HistoryTagRecord {
+                number,
+                tag,
+                unit,
+                r#type: kind,
+                every_ms,
+            }
         };
         Self {
             node: header.node.clone(),
@@ -249,7 +356,19 @@ impl From<&ChunkHeader> for v1::HistoryChunkRecord {
 
 impl From<v1::HistoryChunkRecord> for ChunkHeader {
     fn from(wire: v1::HistoryChunkRecord) -> Self {
-        let tag = |v1::HistoryTagRecord { number, tag, unit, r#type, every_ms }| TagHeader { number, tag, unit, kind: r#type, every_ms };
+        let tag = |v1::HistoryTagRecord {
+                       number,
+                       tag,
+                       unit,
+                       r#type,
+                       every_ms,
+                   }| TagHeader {
+            number,
+            tag,
+            unit,
+            kind: r#type,
+            every_ms,
+        };
         Self {
             node: wire.node,
             cause: wire.why,
@@ -262,13 +381,20 @@ impl From<v1::HistoryChunkRecord> for ChunkHeader {
 impl From<Loss> for v1::HistoryLossRecord {
     fn from(loss: Loss) -> Self {
         let reason = v1::HistoryGapReason::from(loss.reason).into();
-        Self { from_unix_ms: loss.from_ms, to_unix_ms: loss.to_ms, reason, samples: loss.samples, tag: loss.tag.unwrap_or_default() }
+        Self {
+            from_unix_ms: loss.from_ms,
+            to_unix_ms: loss.to_ms,
+            reason,
+            samples: loss.samples,
+            tag: loss.tag.unwrap_or_default(),
+        }
     }
 }
 
 impl From<v1::HistoryLossRecord> for Loss {
     fn from(wire: v1::HistoryLossRecord) -> Self {
-        let reason = GapReason::from(v1::HistoryGapReason::try_from(wire.reason).unwrap_or_default());
+        let reason =
+            GapReason::from(v1::HistoryGapReason::try_from(wire.reason).unwrap_or_default());
         Self {
             from_ms: wire.from_unix_ms,
             to_ms: wire.to_unix_ms,

@@ -3,7 +3,8 @@ use labkeeper_model::{BadReason, Quality, Value};
 use proptest::prelude::*;
 
 fn value() -> impl Strategy<Value = Option<Value>> {
-    let number = any::<f64>().prop_map(|number| Value::F64(if number.is_nan() { 0.5 } else { number }));
+    let number =
+        any::<f64>().prop_map(|number| Value::F64(if number.is_nan() { 0.5 } else { number }));
     prop_oneof![
         Just(None),
         any::<bool>().prop_map(|flag| Some(Value::Bool(flag))),
@@ -17,46 +18,65 @@ fn tag_sample() -> impl Strategy<Value = TagSample> {
     let quality = prop_oneof![Just(Quality::Good), Just(Quality::Bad(BadReason::Timeout))];
     (any::<u32>(), -100_000..=0_i64, value(), quality).prop_map(|(tag, time_ms, value, quality)| {
         let mut stored = StoredValue::new(value.as_ref(), quality);
-        // NaN does not compare equal to itself. The quality byte already shows that there is no number.
-        stored.number = if stored.number.is_nan() { 0.0 } else { stored.number };
-        TagSample { tag, time_ms, value: stored }
+        // NaN does not compare equal to itself. The quality byte already shows that there is no
+        // number.
+        stored.number = if stored.number.is_nan() {
+            0.0
+        } else {
+            stored.number
+        };
+        TagSample {
+            tag,
+            time_ms,
+            value: stored,
+        }
     })
 }
 
 fn record_body() -> impl Strategy<Value = RecordBody> {
-    let tag = (any::<(u32, u32)>(), "[a-z]{1,9}/[a-z]{1,9}", ".{0,4}").prop_map(|((number, every_ms), tag, unit)| TagHeader {
-        number,
-        tag,
-        unit,
-        kind: "f32".into(),
-        every_ms,
-    });
-    let header = (".{0,9}", prop::collection::vec(tag, 0..9)).prop_map(|(cause, tags)| ChunkHeader {
-        node: "lab-a".into(),
-        cause,
-        tags: tags.into(),
-        block_tags: [1, 5].into(),
-    });
+    let tag = (any::<(u32, u32)>(), "[a-z]{1,9}/[a-z]{1,9}", ".{0,4}").prop_map(
+        |((number, every_ms), tag, unit)| TagHeader {
+            number,
+            tag,
+            unit,
+            kind: "f32".into(),
+            every_ms,
+        },
+    );
+    let header =
+        (".{0,9}", prop::collection::vec(tag, 0..9)).prop_map(|(cause, tags)| ChunkHeader {
+            node: "lab-a".into(),
+            cause,
+            tags: tags.into(),
+            block_tags: [1, 5].into(),
+        });
     prop_oneof![
         header.prop_map(RecordBody::Chunk),
         prop::collection::vec(tag_sample(), 0..99).prop_map(RecordBody::Samples),
-        any::<(i64, i64, u64, bool)>().prop_map(|(from_ms, to_ms, samples, has_tag)| RecordBody::Loss(Loss {
-            from_ms,
-            to_ms,
-            reason: GapReason::Disk,
-            samples,
-            tag: has_tag.then(|| "bank/level".to_owned())
-        })),
+        any::<(i64, i64, u64, bool)>().prop_map(|(from_ms, to_ms, samples, has_tag)| {
+            RecordBody::Loss(Loss {
+                from_ms,
+                to_ms,
+                reason: GapReason::Disk,
+                samples,
+                tag: has_tag.then(|| "bank/level".to_owned()),
+            })
+        }),
     ]
 }
 
 fn record() -> impl Strategy<Value = Record> {
-    ("[a-z]{1,9}", any::<u64>(), any::<u64>(), record_body()).prop_map(|(segment, epoch, number, body)| Record {
-        stream: StreamId { segment, epoch: Epoch(epoch) },
-        number,
-        until_ms: 0,
-        body,
-    })
+    ("[a-z]{1,9}", any::<u64>(), any::<u64>(), record_body()).prop_map(
+        |(segment, epoch, number, body)| Record {
+            stream: StreamId {
+                segment,
+                epoch: Epoch(epoch),
+            },
+            number,
+            until_ms: 0,
+            body,
+        },
+    )
 }
 
 proptest! {
@@ -103,12 +123,30 @@ const GOLDEN: &str = "4a0000002853f60a0a046372796f1007182a20809494caca3328303235
 fn first_record_format_stays_readable() {
     let stored = |value: Value| StoredValue::new(Some(&value), Quality::Good);
     let samples = vec![
-        TagSample { tag: 0, time_ms: 1_772_366_399_500, value: stored(Value::F64(12.5)) },
-        TagSample { tag: 7, time_ms: 1_772_366_399_900, value: stored(Value::Text("on".into())) },
+        TagSample {
+            tag: 0,
+            time_ms: 1_772_366_399_500,
+            value: stored(Value::F64(12.5)),
+        },
+        TagSample {
+            tag: 7,
+            time_ms: 1_772_366_399_900,
+            value: stored(Value::Text("on".into())),
+        },
     ];
-    let stream = StreamId { segment: "cryo".into(), epoch: Epoch(7) };
-    let record = Record { stream, number: 42, until_ms: 1_772_366_400_000, body: RecordBody::Samples(samples) };
-    let bytes: Vec<u8> = (0..GOLDEN.len() / 2).map(|at| u8::from_str_radix(&GOLDEN[2 * at..2 * at + 2], 16).expect("hex")).collect();
+    let stream = StreamId {
+        segment: "cryo".into(),
+        epoch: Epoch(7),
+    };
+    let record = Record {
+        stream,
+        number: 42,
+        until_ms: 1_772_366_400_000,
+        body: RecordBody::Samples(samples),
+    };
+    let bytes: Vec<u8> = (0..GOLDEN.len() / 2)
+        .map(|at| u8::from_str_radix(&GOLDEN[2 * at..2 * at + 2], 16).expect("hex"))
+        .collect();
     let (decoded, _) = Record::read(&bytes).expect("a record");
     // Compare the debug output, because a text value has NaN as its number.
     assert_eq!(format!("{decoded:?}"), format!("{record:?}"));
@@ -118,8 +156,19 @@ fn first_record_format_stays_readable() {
 fn chunk_header_without_sample_intervals_stays_readable() {
     let bytes = include_bytes!("../golden/chunk.lkj");
     let (decoded, length) = Record::read(bytes).expect("a record");
-    let RecordBody::Chunk(header) = decoded.body else { panic!("expected a chunk header") };
-    assert_eq!((length, header.node.as_str(), header.tags.len()), (bytes.len(), "lab-a", 19));
-    let level = TagHeader { number: 1, tag: "bank-cryo/level".into(), unit: "mm".into(), kind: "u16".into(), every_ms: 0 };
+    let RecordBody::Chunk(header) = decoded.body else {
+        panic!("expected a chunk header")
+    };
+    assert_eq!(
+        (length, header.node.as_str(), header.tags.len()),
+        (bytes.len(), "lab-a", 19)
+    );
+    let level = TagHeader {
+        number: 1,
+        tag: "bank-cryo/level".into(),
+        unit: "mm".into(),
+        kind: "u16".into(),
+        every_ms: 0,
+    };
     assert_eq!(header.tags[1], level);
 }

@@ -4,7 +4,8 @@ use crate::stored_value::{QualityByte, StoredValue};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The additional columns of a row that aggregates samples. The value of such a row is their time-weighted mean.
+/// The additional columns of a row that aggregates samples. The value of such a row is their
+/// time-weighted mean.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rollup {
     pub min: f64,
@@ -65,13 +66,21 @@ impl Rows {
     pub fn extend_numbers(&mut self, time_ms: &[i64], value: &[f64], quality_code: &[u8]) {
         self.time_ms.extend_from_slice(time_ms);
         self.value.extend_from_slice(value);
-        self.quality_byte.extend(quality_code.iter().map(|number| QualityByte::for_number(*number)));
+        self.quality_byte.extend(
+            quality_code
+                .iter()
+                .map(|number| QualityByte::for_number(*number)),
+        );
     }
 
     /// Returns the longest rollup interval in milliseconds, or 0 if there are only samples.
     #[must_use]
     pub fn max_rollup_interval_ms(&self) -> i64 {
-        self.rollups.values().map(|rollup| rollup.interval_ms).max().unwrap_or(0)
+        self.rollups
+            .values()
+            .map(|rollup| rollup.interval_ms)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns whether `self` and `other` each have a row within the time range of the other.
@@ -83,15 +92,21 @@ impl Rows {
     /// Returns the exclusive end time of a row. A rollup ends with its interval.
     pub(crate) fn end(&self, row: usize) -> i64 {
         let time = self.time_ms[row];
-        self.rollups.get(&row).map_or(time + 1, |rollup| (time.div_euclid(rollup.interval_ms) + 1) * rollup.interval_ms)
+        self.rollups.get(&row).map_or(time + 1, |rollup| {
+            (time.div_euclid(rollup.interval_ms) + 1) * rollup.interval_ms
+        })
     }
 
     fn time_range(&self) -> Range<i64> {
-        self.time_ms.first().map_or(0..0, |first| *first..self.end(self.len() - 1))
+        self.time_ms
+            .first()
+            .map_or(0..0, |first| *first..self.end(self.len() - 1))
     }
 
     fn has_row_in(&self, time: Range<i64>) -> bool {
-        let until = self.time_ms.partition_point(|row_time| *row_time < time.end);
+        let until = self
+            .time_ms
+            .partition_point(|row_time| *row_time < time.end);
         until > 0 && self.end(until - 1) > time.start
     }
 
@@ -99,14 +114,26 @@ impl Rows {
     pub fn extend(&mut self, other: &Self, rows: Range<usize>) {
         let target_start = self.len();
         let source_start = rows.start;
-        self.text.extend(other.text.range(rows.clone()).map(|(row, text)| (target_start + row - source_start, text.clone())));
-        self.rollups.extend(other.rollups.range(rows.clone()).map(|(row, rollup)| (target_start + row - source_start, *rollup)));
+        self.text.extend(
+            other
+                .text
+                .range(rows.clone())
+                .map(|(row, text)| (target_start + row - source_start, text.clone())),
+        );
+        self.rollups.extend(
+            other
+                .rollups
+                .range(rows.clone())
+                .map(|(row, rollup)| (target_start + row - source_start, *rollup)),
+        );
         self.time_ms.extend_from_slice(&other.time_ms[rows.clone()]);
         self.value.extend_from_slice(&other.value[rows.clone()]);
-        self.quality_byte.extend_from_slice(&other.quality_byte[rows]);
+        self.quality_byte
+            .extend_from_slice(&other.quality_byte[rows]);
     }
 
-    /// Sorts the rows by time. Timestamps can repeat after a clock was set back. Of two rows with the same timestamp, the later one wins.
+    /// Sorts the rows by time. Timestamps can repeat after a clock was set back. Of two rows with
+    /// the same timestamp, the later one wins.
     pub fn sort_and_dedup(&mut self) {
         if self.time_ms.is_sorted_by(|earlier, later| earlier < later) {
             return;
@@ -116,8 +143,20 @@ impl Rows {
         let mut original = std::mem::take(self);
         for row in order {
             let text = original.text.remove(&row);
-            self.push(original.time_ms[row], StoredValue { number: original.value[row], quality_byte: original.quality_byte[row], text });
-            self.rollups.extend(original.rollups.get(&row).map(|rollup| (self.len() - 1, *rollup)));
+            self.push(
+                original.time_ms[row],
+                StoredValue {
+                    number: original.value[row],
+                    quality_byte: original.quality_byte[row],
+                    text,
+                },
+            );
+            self.rollups.extend(
+                original
+                    .rollups
+                    .get(&row)
+                    .map(|rollup| (self.len() - 1, *rollup)),
+            );
         }
     }
 
@@ -130,9 +169,13 @@ impl Rows {
         let original = std::mem::take(self);
         let mut row = 0;
         while row < original.len() {
-            let until = (row..original.len()).find(|row| is_removed(original.time_ms[*row])).unwrap_or(original.len());
+            let until = (row..original.len())
+                .find(|row| is_removed(original.time_ms[*row]))
+                .unwrap_or(original.len());
             self.extend(&original, row..until);
-            row = (until..original.len()).find(|row| !is_removed(original.time_ms[*row])).unwrap_or(original.len());
+            row = (until..original.len())
+                .find(|row| !is_removed(original.time_ms[*row]))
+                .unwrap_or(original.len());
         }
     }
 }
@@ -144,14 +187,22 @@ mod tests {
 
     fn rows(samples: &[(i64, &str)]) -> Rows {
         let mut rows = Rows::default();
-        let stored = |text: &str| StoredValue::new(Some(&Value::Text(text.to_owned())), Quality::Good);
-        samples.iter().for_each(|(time, text)| rows.extend(&single_row(*time, stored(text)), 0..1));
+        let stored =
+            |text: &str| StoredValue::new(Some(&Value::Text(text.to_owned())), Quality::Good);
+        samples
+            .iter()
+            .for_each(|(time, text)| rows.extend(&single_row(*time, stored(text)), 0..1));
         rows
     }
 
-    /// Returns timestamps and texts. The rows cannot be compared directly, because their numbers are NaN.
+    /// Returns timestamps and texts. The rows cannot be compared directly, because their numbers
+    /// are NaN.
     fn times_and_texts(rows: &Rows) -> Vec<(i64, &str)> {
-        rows.time_ms.iter().enumerate().map(|(row, time)| (*time, rows.text[&row].as_str())).collect()
+        rows.time_ms
+            .iter()
+            .enumerate()
+            .map(|(row, time)| (*time, rows.text[&row].as_str()))
+            .collect()
     }
 
     fn single_row(time_ms: i64, stored: StoredValue) -> Rows {
@@ -171,15 +222,35 @@ mod tests {
     fn rows_inside_a_gap_do_not_overlap_the_surrounding_rows() {
         let hours = |hours: &[i64]| {
             let mut rows = Rows::default();
-            let rollup = Rollup { min: 1.0, max: 1.0, held_ms: 3.6e6, interval_ms: 3_600_000 };
+            let rollup = Rollup {
+                min: 1.0,
+                max: 1.0,
+                held_ms: 3.6e6,
+                interval_ms: 3_600_000,
+            };
             let mean = || StoredValue::new(Some(&Value::F64(1.0)), Quality::Good);
-            hours.iter().for_each(|hour| rows.push_rollup(hour * 3_600_000, mean(), rollup));
+            hours
+                .iter()
+                .for_each(|hour| rows.push_rollup(hour * 3_600_000, mean(), rollup));
             rows
         };
         let around = hours(&[0, 1, 5, 6]);
         let sample = |ms| rows(&[(ms, "a")]);
-        assert_eq!([hours(&[2, 4]), hours(&[7]), Rows::default()].map(|rows| rows.overlaps(&around) || around.overlaps(&rows)), [false; 3]);
-        assert_eq!([hours(&[1, 4]), hours(&[4, 5]), hours(&[6]), sample(7 * 3_600_000 - 1)].map(|rows| rows.overlaps(&around)), [true; 4]);
+        assert_eq!(
+            [hours(&[2, 4]), hours(&[7]), Rows::default()]
+                .map(|rows| rows.overlaps(&around) || around.overlaps(&rows)),
+            [false; 3]
+        );
+        assert_eq!(
+            [
+                hours(&[1, 4]),
+                hours(&[4, 5]),
+                hours(&[6]),
+                sample(7 * 3_600_000 - 1)
+            ]
+            .map(|rows| rows.overlaps(&around)),
+            [true; 4]
+        );
         assert!(!sample(7 * 3_600_000).overlaps(&around) && sample(5).overlaps(&sample(5)));
     }
 

@@ -6,7 +6,8 @@ use crate::record::Loss;
 use labkeeper_model::Epoch;
 use std::collections::BTreeMap;
 
-/// Losses of one tag that are at most this far apart are joined. A lasting overload then adds at most 60 lines per tag to a chunk's footer.
+/// Losses of one tag that are at most this far apart are joined. A lasting overload then adds at
+/// most 60 lines per tag to a chunk's footer.
 const LOSSES_JOINED_MS: i64 = 10_000;
 
 /// The record numbers, time range and losses of a chunk.
@@ -34,10 +35,15 @@ impl ChunkSpan {
         (self.epoch, self.first)
     }
 
-    /// Returns a copy without the block ends, which are large and are needed only beside the samples.
+    /// Returns a copy without the block ends, which are large and are needed only beside the
+    /// samples.
     #[must_use]
     pub fn without_block_ends(&self) -> Self {
-        Self { losses: self.losses.clone(), block_ends: BlockEnds::default(), ..*self }
+        Self {
+            losses: self.losses.clone(),
+            block_ends: BlockEnds::default(),
+            ..*self
+        }
     }
 
     /// Adds a loss, or extends a recent loss of the same tag.
@@ -46,7 +52,8 @@ impl ChunkSpan {
             && let Some(last) = self.losses.iter_mut().rfind(|other| other.tag == loss.tag)
             && loss.from_ms <= last.to_ms.saturating_add(LOSSES_JOINED_MS)
         {
-            (last.from_ms, last.to_ms) = (last.from_ms.min(loss.from_ms), last.to_ms.max(loss.to_ms));
+            (last.from_ms, last.to_ms) =
+                (last.from_ms.min(loss.from_ms), last.to_ms.max(loss.to_ms));
             last.samples = last.samples.saturating_add(loss.samples);
             return;
         }
@@ -54,8 +61,8 @@ impl ChunkSpan {
     }
 }
 
-/// Returns, for each chunk of each source, whether that copy is the one to use. The longest copy wins, and among equal copies the first
-/// source wins.
+/// Returns, for each chunk of each source, whether that copy is the one to use. The longest copy
+/// wins, and among equal copies the first source wins.
 #[must_use]
 pub fn select_copies(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<bool>> {
     let mut best: BTreeMap<(Epoch, u64), (u64, usize)> = BTreeMap::new();
@@ -67,12 +74,20 @@ pub fn select_copies(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<bool>> {
             }
         }
     }
-    let is_selected = |source: usize, span: &ChunkSpan| best.get(&span.key()).is_some_and(|(_, best)| *best == source);
-    sources.iter().enumerate().map(|(source, spans)| spans.iter().map(|span| is_selected(source, span)).collect()).collect()
+    let is_selected = |source: usize, span: &ChunkSpan| {
+        best.get(&span.key())
+            .is_some_and(|(_, best)| *best == source)
+    };
+    sources
+        .iter()
+        .enumerate()
+        .map(|(source, spans)| spans.iter().map(|span| is_selected(source, span)).collect())
+        .collect()
 }
 
-/// Splits the selected chunks of each source into layers, each given as a selection mask. No selected chunk of another source ranks between
-/// two chunks of a layer. Whole layers can therefore be overlaid in the order of their first chunks. A source is usually a single layer.
+/// Splits the selected chunks of each source into layers, each given as a selection mask. No
+/// selected chunk of another source ranks between two chunks of a layer. Whole layers can therefore
+/// be overlaid in the order of their first chunks. A source is usually a single layer.
 #[must_use]
 pub fn split_into_layers(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<Vec<bool>>> {
     let mut chunks = vec![];
@@ -80,7 +95,9 @@ pub fn split_into_layers(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<Vec<bool>>> {
         // Imports into different days never overlap.
         let import_day = |span: &ChunkSpan| span.is_imported().then(|| day_of(span.to_ms));
         chunks.extend(
-            (0..spans.len()).filter(|index| selected[*index]).map(|index| (import_day(spans[index]), spans[index].key(), source, index)),
+            (0..spans.len())
+                .filter(|index| selected[*index])
+                .map(|index| (import_day(spans[index]), spans[index].key(), source, index)),
         );
     }
     chunks.sort();
@@ -100,16 +117,38 @@ mod tests {
 
     #[test]
     fn source_is_split_where_another_source_ranks_between_its_chunks() {
-        let [first, second, late, last] = [6, 7, 8, 9].map(|epoch| ChunkSpan { epoch: Epoch(epoch), ..ChunkSpan::default() });
+        let [first, second, late, last] = [6, 7, 8, 9].map(|epoch| ChunkSpan {
+            epoch: Epoch(epoch),
+            ..ChunkSpan::default()
+        });
         let layers = split_into_layers(&[vec![&first, &second, &last], vec![&late], vec![&second]]);
-        assert_eq!(layers, [vec![vec![true, true, false], vec![false, false, true]], vec![vec![true]], vec![]]);
+        assert_eq!(
+            layers,
+            [
+                vec![vec![true, true, false], vec![false, false, true]],
+                vec![vec![true]],
+                vec![]
+            ]
+        );
     }
 
     #[test]
     fn longest_copy_is_selected_once() {
-        let span = |epoch, first, next| ChunkSpan { epoch, first, next, ..ChunkSpan::default() };
-        let (short, long, other) = (span(Epoch(7), 0, 5), span(Epoch(7), 0, 9), span(Epoch(8), 0, 3));
+        let span = |epoch, first, next| ChunkSpan {
+            epoch,
+            first,
+            next,
+            ..ChunkSpan::default()
+        };
+        let (short, long, other) = (
+            span(Epoch(7), 0, 5),
+            span(Epoch(7), 0, 9),
+            span(Epoch(8), 0, 3),
+        );
         let selected = select_copies(&[vec![&short, &other], vec![&long], vec![&long, &other]]);
-        assert_eq!(selected, [vec![false, true], vec![true], vec![false, false]]);
+        assert_eq!(
+            selected,
+            [vec![false, true], vec![true], vec![false, false]]
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! A value as the history stores it: a number, or text if an f64 cannot represent it, plus a quality byte.
+//! A value as the history stores it: a number, or text if an f64 cannot represent it, plus a
+//! quality byte.
 
 use labkeeper_model::{Quality, Value};
 use labkeeper_proto::v1;
@@ -9,7 +10,8 @@ const EXACT_INTEGER_MAX: u64 = 1 << 53;
 const NO_VALUE: u8 = 64;
 const IN_TEXT: u8 = 128;
 
-/// The quality code of a value, plus flags for "no value" and "stored as text". The encoding is stable, because it is stored on disk.
+/// The quality code of a value, plus flags for "no value" and "stored as text". The encoding is
+/// stable, because it is stored on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QualityByte(pub u8);
 
@@ -29,7 +31,9 @@ impl QualityByte {
     /// Returns the quality. An unknown code, written by a later version, is treated as bad.
     #[must_use]
     pub fn quality(self) -> Quality {
-        let known = v1::Quality::try_from(i32::from(self.quality_code())).ok().and_then(|quality| quality.try_into().ok());
+        let known = v1::Quality::try_from(i32::from(self.quality_code()))
+            .ok()
+            .and_then(|quality| quality.try_into().ok());
         known.unwrap_or(Quality::Bad(labkeeper_model::BadReason::Protocol))
     }
 
@@ -51,13 +55,19 @@ impl QualityByte {
         self.0 & IN_TEXT != 0
     }
 
-    /// Returns whether the value is a number whose quality is not bad, so that it can be plotted and aggregated.
+    /// Returns whether the value is a number whose quality is not bad, so that it can be plotted
+    /// and aggregated.
     #[must_use]
     pub fn is_usable_number(self) -> bool {
         /// A lookup table, because a long query checks every sample.
         static IS_USABLE: LazyLock<[bool; 256]> = LazyLock::new(|| {
-            let is_usable = |quality_byte: QualityByte| !quality_byte.is_empty() && !quality_byte.is_text() && !quality_byte.is_bad();
-            std::array::from_fn(|quality_byte| u8::try_from(quality_byte).is_ok_and(|quality_byte| is_usable(QualityByte(quality_byte))))
+            let is_usable = |quality_byte: QualityByte| {
+                !quality_byte.is_empty() && !quality_byte.is_text() && !quality_byte.is_bad()
+            };
+            std::array::from_fn(|quality_byte| {
+                u8::try_from(quality_byte)
+                    .is_ok_and(|quality_byte| is_usable(QualityByte(quality_byte)))
+            })
         });
         IS_USABLE[usize::from(self.0)]
     }
@@ -76,15 +86,26 @@ pub struct StoredValue {
 impl StoredValue {
     /// Converts a value that was read from a device.
     #[must_use]
-    #[expect(clippy::cast_precision_loss, reason = "integers beyond 2^53 are stored as text")]
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "integers beyond 2^53 are stored as text"
+    )]
     pub fn new(value: Option<&Value>, quality: Quality) -> Self {
         let quality = u8::try_from(i32::from(v1::Quality::from(quality))).unwrap_or(0);
-        let build = |number, flags, text| Self { number, quality_byte: QualityByte(quality | flags), text };
+        let build = |number, flags, text| Self {
+            number,
+            quality_byte: QualityByte(quality | flags),
+            text,
+        };
         match value {
             None => build(f64::NAN, NO_VALUE, None),
             Some(Value::Bool(flag)) => build(f64::from(u8::from(*flag)), 0, None),
-            Some(Value::I64(integer)) if integer.unsigned_abs() <= EXACT_INTEGER_MAX => build(*integer as f64, 0, None),
-            Some(Value::U64(integer)) if *integer <= EXACT_INTEGER_MAX => build(*integer as f64, 0, None),
+            Some(Value::I64(integer)) if integer.unsigned_abs() <= EXACT_INTEGER_MAX => {
+                build(*integer as f64, 0, None)
+            }
+            Some(Value::U64(integer)) if *integer <= EXACT_INTEGER_MAX => {
+                build(*integer as f64, 0, None)
+            }
             Some(Value::F64(number)) => build(*number, 0, None),
             Some(Value::Text(text)) => build(f64::NAN, IN_TEXT, Some(text.clone())),
             Some(large) => build(f64::NAN, IN_TEXT, Some(large.to_string())),
@@ -94,13 +115,20 @@ impl StoredValue {
     /// Returns the numeric value, if there is one.
     #[must_use]
     pub fn as_number(&self) -> Option<f64> {
-        Some(self.number).filter(|number| !self.quality_byte.is_empty() && !self.quality_byte.is_text() && !number.is_nan())
+        Some(self.number).filter(|number| {
+            !self.quality_byte.is_empty() && !self.quality_byte.is_text() && !number.is_nan()
+        })
     }
 
-    /// Removes the value if the quality is bad. A bad reading carries the last good value, which a plot would show as a measurement.
+    /// Removes the value if the quality is bad. A bad reading carries the last good value, which a
+    /// plot would show as a measurement.
     #[must_use]
     pub fn without_bad_value(self) -> Self {
-        if self.quality_byte.is_bad() { Self::from_columns(None, None, self.quality_byte.quality_code()) } else { self }
+        if self.quality_byte.is_bad() {
+            Self::from_columns(None, None, self.quality_byte.quality_code())
+        } else {
+            self
+        }
     }
 
     /// Builds a value from its stored columns and quality code.
@@ -112,7 +140,11 @@ impl StoredValue {
             (None, None) => NO_VALUE,
             (Some(_), None) => 0,
         };
-        Self { number: number.unwrap_or(f64::NAN), quality_byte: QualityByte(quality_code & (NO_VALUE - 1) | flags), text }
+        Self {
+            number: number.unwrap_or(f64::NAN),
+            quality_byte: QualityByte(quality_code & (NO_VALUE - 1) | flags),
+            text,
+        }
     }
 }
 
@@ -127,8 +159,23 @@ mod tests {
             let StoredValue { number, text, .. } = StoredValue::new(Some(&value), Quality::Good);
             text.map_or_else(|| number.to_string(), |text| format!("{text:?}"))
         };
-        let values = [Value::Bool(true), Value::I64(-7), Value::U64(1 << 53), Value::U64((1 << 53) + 1), Value::I64(i64::MIN)];
-        assert_eq!(values.map(stored_form), ["1", "-7", "9007199254740992", "\"9007199254740993\"", "\"-9223372036854775808\""]);
+        let values = [
+            Value::Bool(true),
+            Value::I64(-7),
+            Value::U64(1 << 53),
+            Value::U64((1 << 53) + 1),
+            Value::I64(i64::MIN),
+        ];
+        assert_eq!(
+            values.map(stored_form),
+            [
+                "1",
+                "-7",
+                "9007199254740992",
+                "\"9007199254740993\"",
+                "\"-9223372036854775808\""
+            ]
+        );
         assert_eq!(stored_form(Value::Text("on".into())), "\"on\"");
     }
 
@@ -136,24 +183,45 @@ mod tests {
     fn only_a_bad_sample_loses_its_value() {
         let stored = |value: Value, quality| {
             let stored = StoredValue::new(Some(&value), quality).without_bad_value();
-            (stored.as_number(), stored.text, stored.quality_byte.quality())
+            (
+                stored.as_number(),
+                stored.text,
+                stored.quality_byte.quality(),
+            )
         };
         let bad = Quality::Bad(BadReason::Timeout);
         let stale = Quality::Uncertain(UncertainReason::Stale);
         assert_eq!(stored(Value::F64(42.0), bad), (None, None, bad));
         assert_eq!(stored(Value::Text("on".into()), bad), (None, None, bad));
         assert_eq!(stored(Value::F64(42.0), stale), (Some(42.0), None, stale));
-        assert_eq!(stored(Value::Text("on".into()), Quality::Good), (None, Some("on".to_owned()), Quality::Good));
+        assert_eq!(
+            stored(Value::Text("on".into()), Quality::Good),
+            (None, Some("on".to_owned()), Quality::Good)
+        );
     }
 
     #[test]
     fn quality_byte_encodes_quality_and_usability() {
         let bad = Quality::Bad(BadReason::Quarantined);
         let quality_byte = StoredValue::new(None, bad).quality_byte;
-        assert_eq!((quality_byte.quality(), quality_byte.is_empty(), quality_byte.is_usable_number()), (bad, true, false));
+        assert_eq!(
+            (
+                quality_byte.quality(),
+                quality_byte.is_empty(),
+                quality_byte.is_usable_number()
+            ),
+            (bad, true, false)
+        );
         let good = StoredValue::new(Some(&Value::F64(0.5)), Quality::Good).quality_byte;
         assert_eq!((good, good.is_usable_number()), (QualityByte(1), true));
-        assert!(!StoredValue::new(Some(&Value::F64(0.5)), bad).quality_byte.is_usable_number());
-        assert!(matches!(QualityByte(63).quality(), Quality::Bad(_)), "a code of a later version is bad");
+        assert!(
+            !StoredValue::new(Some(&Value::F64(0.5)), bad)
+                .quality_byte
+                .is_usable_number()
+        );
+        assert!(
+            matches!(QualityByte(63).quality(), Quality::Bad(_)),
+            "a code of a later version is bad"
+        );
     }
 }

@@ -10,54 +10,88 @@ use labkeeper_model::Quality;
 use labkeeper_proto::v1;
 use std::collections::BTreeMap;
 
-/// Maximum rows per message. At 33 bytes per row this is 2.2 MB, below the 4 MB that a gRPC client accepts.
+/// Maximum rows per message. At 33 bytes per row this is 2.2 MB, below the 4 MB that a gRPC client
+/// accepts.
 pub(crate) const ROWS_MAX: usize = 65_536;
 
-/// Encodes the result for `from <= time < to` as messages. If `points_max` is not 0, a run with more samples is downsampled. Text values
-/// are never downsampled.
+/// Encodes the result for `from <= time < to` as messages. If `points_max` is not 0, a run with
+/// more samples is downsampled. Text values are never downsampled.
 #[must_use]
-pub fn messages(tag: &str, result: &QueryResult, from_ms: i64, to_ms: i64, points_max: u32) -> Vec<v1::TagHistory> {
+pub fn messages(
+    tag: &str,
+    result: &QueryResult,
+    from_ms: i64,
+    to_ms: i64,
+    points_max: u32,
+) -> Vec<v1::TagHistory> {
     let encode_run = |run: &SampleRun| {
         let rows = &run.rows;
-        // The run starts with rollups if the samples have expired or if the query read rollups instead of them.
+        // The run starts with rollups if the samples have expired or if the query read rollups
+        // instead of them.
         let rollups_end = rows.rollups.last_key_value().map_or(0, |(row, _)| row + 1);
         if points_max > 0 && rows.len() > points_max as usize && rows.text.is_empty() {
-            let interval = interval_ms(to_ms.saturating_sub(from_ms), points_max).max(rows.max_rollup_interval_ms());
+            let interval = interval_ms(to_ms.saturating_sub(from_ms), points_max)
+                .max(rows.max_rollup_interval_ms());
             return interval_messages(run, &result.gaps, from_ms, to_ms, interval);
         }
-        // A text tag has rollups without a mean for a period in which it was always bad. Sending intervals would drop the earlier texts.
-        let has_only_texts = !rows.text.is_empty() && rows.rollups.keys().all(|row| rows.value[*row].is_nan());
+        // A text tag has rollups without a mean for a period in which it was always bad. Sending
+        // intervals would drop the earlier texts.
+        let has_only_texts =
+            !rows.text.is_empty() && rows.rollups.keys().all(|row| rows.value[*row].is_nan());
         if rollups_end == 0 || has_only_texts {
             return sample_messages(run);
         }
         let part = |range| {
             let mut part = Rows::default();
             part.extend(rows, range);
-            SampleRun { rows: part, ..run.clone() }
+            SampleRun {
+                rows: part,
+                ..run.clone()
+            }
         };
         let (older, newer) = (part(0..rollups_end), part(rollups_end..rows.len()));
         let until = newer.rows.time_ms.first().copied().unwrap_or(to_ms);
-        [interval_messages(&older, &result.gaps, from_ms, until, rows.max_rollup_interval_ms()), sample_messages(&newer)].concat()
+        [
+            interval_messages(
+                &older,
+                &result.gaps,
+                from_ms,
+                until,
+                rows.max_rollup_interval_ms(),
+            ),
+            sample_messages(&newer),
+        ]
+        .concat()
     };
     let mut messages: Vec<v1::TagHistory> = result.runs.iter().flat_map(encode_run).collect();
     if messages.is_empty() {
         messages.push(v1::TagHistory::default());
     }
     messages[0].gaps = result.gaps.iter().map(encode_gap).collect();
-    messages.iter_mut().for_each(|message| tag.clone_into(&mut message.tag));
+    messages
+        .iter_mut()
+        .for_each(|message| tag.clone_into(&mut message.tag));
     messages
 }
 
 pub(crate) fn encode_gap(gap: &Gap) -> v1::HistoryGap {
     let reason = v1::HistoryGapReason::from(gap.reason).into();
-    v1::HistoryGap { from_unix_ms: gap.from_ms, to_unix_ms: gap.to_ms, reason, why: gap.to_string() }
+    v1::HistoryGap {
+        from_unix_ms: gap.from_ms,
+        to_unix_ms: gap.to_ms,
+        reason,
+        why: gap.to_string(),
+    }
 }
 
 pub(crate) fn sample_messages(run: &SampleRun) -> Vec<v1::TagHistory> {
     let rows = &run.rows;
     let message = |from: usize| {
         let range = from..rows.len().min(from + ROWS_MAX);
-        let text = rows.text.range(range.clone()).map(|(row, text)| (u32::try_from(row - from).unwrap_or(u32::MAX), text.clone()));
+        let text = rows
+            .text
+            .range(range.clone())
+            .map(|(row, text)| (u32::try_from(row - from).unwrap_or(u32::MAX), text.clone()));
         v1::TagHistory {
             time_ms: encode_i64s(&rows.time_ms[range.clone()]),
             value: encode_f64s(&rows.value[range.clone()]),
@@ -69,7 +103,13 @@ pub(crate) fn sample_messages(run: &SampleRun) -> Vec<v1::TagHistory> {
     (0..rows.len()).step_by(ROWS_MAX).map(message).collect()
 }
 
-fn interval_messages(run: &SampleRun, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i64) -> Vec<v1::TagHistory> {
+fn interval_messages(
+    run: &SampleRun,
+    gaps: &[Gap],
+    from_ms: i64,
+    to_ms: i64,
+    interval_ms: i64,
+) -> Vec<v1::TagHistory> {
     let trend = trend(&run.rows, gaps, from_ms, to_ms, interval_ms);
     let message = |from: usize| {
         let range = from..trend.time_ms.len().min(from + ROWS_MAX);
@@ -83,26 +123,43 @@ fn interval_messages(run: &SampleRun, gaps: &[Gap], from_ms: i64, to_ms: i64, in
             ..empty_message(run)
         }
     };
-    (0..trend.time_ms.len()).step_by(ROWS_MAX).map(message).collect()
+    (0..trend.time_ms.len())
+        .step_by(ROWS_MAX)
+        .map(message)
+        .collect()
 }
 
 pub(crate) fn empty_message(run: &SampleRun) -> v1::TagHistory {
-    v1::TagHistory { unit: run.unit.clone(), r#type: run.kind.clone(), ..Default::default() }
+    v1::TagHistory {
+        unit: run.unit.clone(),
+        r#type: run.kind.clone(),
+        ..Default::default()
+    }
 }
 
 fn encode_i64s(column: &[i64]) -> Vec<u8> {
-    column.iter().flat_map(|number| number.to_le_bytes()).collect()
+    column
+        .iter()
+        .flat_map(|number| number.to_le_bytes())
+        .collect()
 }
 
 pub(crate) fn encode_f64s(column: &[f64]) -> Vec<u8> {
-    column.iter().flat_map(|number| number.to_le_bytes()).collect()
+    column
+        .iter()
+        .flat_map(|number| number.to_le_bytes())
+        .collect()
 }
 
 fn encode_qualities(column: &[QualityByte]) -> Vec<u8> {
-    column.iter().map(|quality_byte| quality_byte.quality_code()).collect()
+    column
+        .iter()
+        .map(|quality_byte| quality_byte.quality_code())
+        .collect()
 }
 
-/// Splits the samples of several tags into batches for an import, ordered by day. Each batch fits into one request.
+/// Splits the samples of several tags into batches for an import, ordered by day. Each batch fits
+/// into one request.
 pub fn batches(tags: &[(String, SampleRun)]) -> impl Iterator<Item = Vec<v1::TagHistory>> {
     let mut rows_of_day: BTreeMap<i64, usize> = BTreeMap::new();
     for time in tags.iter().flat_map(|(_, run)| &run.rows.time_ms) {
@@ -112,19 +169,32 @@ pub fn batches(tags: &[(String, SampleRun)]) -> impl Iterator<Item = Vec<v1::Tag
     let mut spans: Vec<(std::ops::RangeInclusive<i64>, usize)> = vec![];
     for (day, count) in rows_of_day {
         match spans.last_mut() {
-            Some((days, total)) if *total + count <= ROWS_MAX => (*days, *total) = (*days.start()..=day, *total + count),
+            Some((days, total)) if *total + count <= ROWS_MAX => {
+                (*days, *total) = (*days.start()..=day, *total + count)
+            }
             _ => spans.push((day..=day, count)),
         }
     }
     spans.into_iter().flat_map(move |(days, _)| {
         let mut batches: Vec<(usize, Vec<v1::TagHistory>)> = vec![];
         for (tag, run) in tags {
-            let first_row_of = |day: i64| run.rows.time_ms.partition_point(|time| day_of(*time) < day);
+            let first_row_of =
+                |day: i64| run.rows.time_ms.partition_point(|time| day_of(*time) < day);
             let mut rows = Rows::default();
-            rows.extend(&run.rows, first_row_of(*days.start())..first_row_of(days.end() + 1));
-            for message in sample_messages(&SampleRun { unit: run.unit.clone(), kind: run.kind.clone(), rows }) {
+            rows.extend(
+                &run.rows,
+                first_row_of(*days.start())..first_row_of(days.end() + 1),
+            );
+            for message in sample_messages(&SampleRun {
+                unit: run.unit.clone(),
+                kind: run.kind.clone(),
+                rows,
+            }) {
                 let count = message.quality.len();
-                let message = v1::TagHistory { tag: tag.clone(), ..message };
+                let message = v1::TagHistory {
+                    tag: tag.clone(),
+                    ..message
+                };
                 match batches.last_mut() {
                     Some((total, batch)) if *total + count <= ROWS_MAX => {
                         *total += count;
@@ -156,14 +226,24 @@ pub struct Row<'m> {
 #[must_use]
 pub fn rows(message: &v1::TagHistory) -> Option<Vec<Row<'_>>> {
     let count = message.quality.len();
-    let column = |bytes: &[u8]| (bytes.len() == 8 * count).then(|| bytes.as_chunks::<8>().0.to_vec());
+    let column =
+        |bytes: &[u8]| (bytes.len() == 8 * count).then(|| bytes.as_chunks::<8>().0.to_vec());
     let (times, values) = (column(&message.time_ms)?, column(&message.value)?);
-    let extremes = if message.interval_ms > 0 { Some((column(&message.min)?, column(&message.max)?)) } else { None };
+    let extremes = if message.interval_ms > 0 {
+        Some((column(&message.min)?, column(&message.max)?))
+    } else {
+        None
+    };
     let row = |row: usize| Row {
         time_ms: i64::from_le_bytes(times[row]),
         value: f64::from_le_bytes(values[row]),
-        min_max: extremes.as_ref().map(|(min, max)| (f64::from_le_bytes(min[row]), f64::from_le_bytes(max[row]))),
-        text: u32::try_from(row).ok().and_then(|row| message.text.get(&row)).map(String::as_str),
+        min_max: extremes
+            .as_ref()
+            .map(|(min, max)| (f64::from_le_bytes(min[row]), f64::from_le_bytes(max[row]))),
+        text: u32::try_from(row)
+            .ok()
+            .and_then(|row| message.text.get(&row))
+            .map(String::as_str),
         quality: QualityByte(message.quality[row]).quality(),
     };
     Some((0..count).map(row).collect())
@@ -179,23 +259,50 @@ mod tests {
 
     fn sample_run(count: usize, value: impl Fn(usize) -> Value) -> SampleRun {
         let mut rows = Rows::default();
-        (0..count)
-            .for_each(|row| rows.push(i64::try_from(row).expect("in range") * 100, StoredValue::new(Some(&value(row)), Quality::Good)));
-        SampleRun { unit: "K".into(), kind: "f32".into(), rows }
+        (0..count).for_each(|row| {
+            rows.push(
+                i64::try_from(row).expect("in range") * 100,
+                StoredValue::new(Some(&value(row)), Quality::Good),
+            )
+        });
+        SampleRun {
+            unit: "K".into(),
+            kind: "f32".into(),
+            rows,
+        }
     }
 
     #[test]
     #[expect(clippy::cast_precision_loss, reason = "few")]
     fn long_run_is_split_into_messages_and_round_trips() {
-        let gaps = vec![Gap { from_ms: 1, to_ms: 2, reason: GapReason::Disk, detail: String::new() }];
-        let result = QueryResult { runs: vec![sample_run(ROWS_MAX + 5, |row| Value::F64(row as f64))], gaps };
+        let gaps = vec![Gap {
+            from_ms: 1,
+            to_ms: 2,
+            reason: GapReason::Disk,
+            detail: String::new(),
+        }];
+        let result = QueryResult {
+            runs: vec![sample_run(ROWS_MAX + 5, |row| Value::F64(row as f64))],
+            gaps,
+        };
         let sent = messages("cryo/a/t", &result, 0, 10_000_000, 0);
-        let decoded: Vec<f64> = sent.iter().flat_map(|message| rows(message).expect("consistent columns")).map(|row| row.value).collect();
-        assert_eq!((sent.len(), decoded.len(), decoded[ROWS_MAX + 4]), (2, ROWS_MAX + 5, (ROWS_MAX + 4) as f64));
+        let decoded: Vec<f64> = sent
+            .iter()
+            .flat_map(|message| rows(message).expect("consistent columns"))
+            .map(|row| row.value)
+            .collect();
+        assert_eq!(
+            (sent.len(), decoded.len(), decoded[ROWS_MAX + 4]),
+            (2, ROWS_MAX + 5, (ROWS_MAX + 4) as f64)
+        );
         assert_eq!((sent[0].gaps.len(), sent[1].gaps.len()), (1, 0));
         let downsampled = messages("cryo/a/t", &result, 0, 6_554_100, 300);
         let decoded = rows(&downsampled[0]).expect("consistent columns");
-        assert!(downsampled[0].interval_ms == 30_000 && decoded.len() <= 300 && decoded.len() > 200, "{}", decoded.len());
+        assert!(
+            downsampled[0].interval_ms == 30_000 && decoded.len() <= 300 && decoded.len() > 200,
+            "{}",
+            decoded.len()
+        );
         assert_eq!(decoded[1].min_max, Some((300.0, 599.0)));
     }
 
@@ -203,15 +310,31 @@ mod tests {
     fn rollups_and_samples_are_sent_in_separate_messages() {
         let mut old = sample_run(2, |_| Value::F64(5.0));
         old.rows = roll_up(&old.rows, &[], 0, 2 * HOUR_MS, HOUR_MS);
-        old.rows.push(2 * HOUR_MS, StoredValue::new(Some(&Value::F64(7.0)), Quality::Good));
-        let result = QueryResult { runs: vec![old], gaps: vec![] };
+        old.rows.push(
+            2 * HOUR_MS,
+            StoredValue::new(Some(&Value::F64(7.0)), Quality::Good),
+        );
+        let result = QueryResult {
+            runs: vec![old],
+            gaps: vec![],
+        };
         for points_max in [0, 9] {
             let sent = messages("cryo/a/t", &result, 0, 3 * HOUR_MS, points_max);
-            let shapes: Vec<_> =
-                sent.iter().map(|message| (message.interval_ms, rows(message).expect("consistent columns").len())).collect();
+            let shapes: Vec<_> = sent
+                .iter()
+                .map(|message| {
+                    (
+                        message.interval_ms,
+                        rows(message).expect("consistent columns").len(),
+                    )
+                })
+                .collect();
             assert_eq!(shapes, [(3_600_000, 2), (0, 1)]);
         }
-        assert_eq!(messages("cryo/a/t", &result, 0, 3 * HOUR_MS, 2)[0].interval_ms, 14_400_000);
+        assert_eq!(
+            messages("cryo/a/t", &result, 0, 3 * HOUR_MS, 2)[0].interval_ms,
+            14_400_000
+        );
     }
 
     #[test]
@@ -223,25 +346,52 @@ mod tests {
         assert_eq!(outage.rollups.len(), 1);
         let mut run = sample_run(1, |_| Value::Text("idle".into()));
         run.rows.extend(&outage, 0..outage.len());
-        let result = QueryResult { runs: vec![run], gaps: vec![] };
+        let result = QueryResult {
+            runs: vec![run],
+            gaps: vec![],
+        };
         let sent = messages("cryo/a/state", &result, 0, 2 * HOUR_MS, 0);
-        let decoded = sent.iter().flat_map(|message| rows(message).expect("consistent columns"));
-        let decoded: Vec<_> = decoded.map(|row| (row.time_ms, row.text, row.quality)).collect();
-        assert_eq!(decoded, [(0, Some("idle"), Quality::Good), (HOUR_MS, None, bad)]);
+        let decoded = sent
+            .iter()
+            .flat_map(|message| rows(message).expect("consistent columns"));
+        let decoded: Vec<_> = decoded
+            .map(|row| (row.time_ms, row.text, row.quality))
+            .collect();
+        assert_eq!(
+            decoded,
+            [(0, Some("idle"), Quality::Good), (HOUR_MS, None, bad)]
+        );
     }
 
     #[test]
     fn texts_keep_their_row_indices_across_messages() {
-        let text = |row: usize| if row.is_multiple_of(2) { Value::Text(format!("state {row}")) } else { Value::F64(0.5) };
-        let result = QueryResult { runs: vec![sample_run(ROWS_MAX + 4, text)], gaps: vec![] };
+        let text = |row: usize| {
+            if row.is_multiple_of(2) {
+                Value::Text(format!("state {row}"))
+            } else {
+                Value::F64(0.5)
+            }
+        };
+        let result = QueryResult {
+            runs: vec![sample_run(ROWS_MAX + 4, text)],
+            gaps: vec![],
+        };
         let sent = messages("cryo/a/t", &result, 0, 10_000_000, 2);
         let second = rows(&sent[1]).expect("consistent columns");
-        assert_eq!((second[0].text, second[1].text), (Some(format!("state {ROWS_MAX}").as_str()), None));
+        assert_eq!(
+            (second[0].text, second[1].text),
+            (Some(format!("state {ROWS_MAX}").as_str()), None)
+        );
     }
 
     #[test]
     fn inconsistent_columns_are_rejected() {
-        let message = v1::TagHistory { quality: vec![1], time_ms: vec![0; 8], value: vec![0; 7], ..Default::default() };
+        let message = v1::TagHistory {
+            quality: vec![1],
+            time_ms: vec![0; 8],
+            value: vec![0; 7],
+            ..Default::default()
+        };
         assert_eq!(rows(&message), None);
     }
 }

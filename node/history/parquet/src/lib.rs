@@ -1,5 +1,5 @@
-//! Encodes and decodes history files. They are standard Parquet, sorted by tag and time, so other programs can read them. The caller
-//! decides when and where a file is stored.
+//! Encodes and decodes history files. They are standard Parquet, sorted by tag and time, so other
+//! programs can read them. The caller decides when and where a file is stored.
 //!
 //! ```text
 //!   tag      "cryo/chiller-1/outlet_temperature"
@@ -9,14 +9,17 @@
 //!   quality  "good", "bad:timeout"
 //! ```
 //!
-//! Older history is stored as hourly rollups in files with three more columns. In those files, `value` is the time-weighted mean, `min` and
-//! `max` are the extremes, and `held_ms` is how long a value was known.
+//! Older history is stored as hourly rollups in files with three more columns. In those files,
+//! `value` is the time-weighted mean, `min` and `max` are the extremes, and `held_ms` is how long a
+//! value was known.
 //!
-//! A merged file embeds up to two smaller Parquet files before its footer. One holds five-minute rollups, so that the trend of a day can be
-//! drawn without reading every sample. The other records which chunk each row came from. Other programs ignore both.
+//! A merged file embeds up to two smaller Parquet files before its footer. One holds five-minute
+//! rollups, so that the trend of a day can be drawn without reading every sample. The other records
+//! which chunk each row came from. Other programs ignore both.
 //!
-//! The footer's `labkeeper` entry lists the rows of each tag and the chunks that they came from. Pages of times and values end at tag
-//! boundaries, so a reader can skip the preceding tags without decompressing them.
+//! The footer's `labkeeper` entry lists the rows of each tag and the chunks that they came from.
+//! Pages of times and values end at tag boundaries, so a reader can skip the preceding tags without
+//! decompressing them.
 //!
 //! The rows of runs have a format of their own, which `run_rows.rs` describes.
 

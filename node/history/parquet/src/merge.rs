@@ -16,18 +16,28 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 
-/// Merges files of one segment. A chunk that is in several files is written once. The longest copy wins, and among equal copies the first
-/// file wins.
+/// Merges files of one segment. A chunk that is in several files is written once. The longest copy
+/// wins, and among equal copies the first file wins.
 ///
 /// # Errors
 /// Returns an I/O error, or `InvalidData` if a file is corrupt.
-pub fn merge<'f>(segment: &str, files: impl IntoIterator<Item = &'f HistoryFile>) -> io::Result<Vec<u8>> {
+pub fn merge<'f>(
+    segment: &str,
+    files: impl IntoIterator<Item = &'f HistoryFile>,
+) -> io::Result<Vec<u8>> {
     let files: Vec<&HistoryFile> = files.into_iter().collect();
-    let spans: Vec<Vec<&ChunkSpan>> = files.iter().map(|file| file.footer().chunks.iter().map(|(_, span)| span).collect()).collect();
+    let spans: Vec<Vec<&ChunkSpan>> = files
+        .iter()
+        .map(|file| file.footer().chunks.iter().map(|(_, span)| span).collect())
+        .collect();
     let layers = files
         .iter()
         .zip(split_into_layers(&spans))
-        .flat_map(|(file, layers)| layers.into_iter().map(|selected| MergeInput::new(file, &selected)));
+        .flat_map(|(file, layers)| {
+            layers
+                .into_iter()
+                .map(|selected| MergeInput::new(file, &selected))
+        });
     let mut sources = layers.collect::<io::Result<Vec<MergeInput<'_>>>>()?;
     sources.sort_by_key(|source| source.chunks.first().map(|(_, span)| span.key()));
     let mut footer = FileFooter::default();
@@ -37,12 +47,22 @@ pub fn merge<'f>(segment: &str, files: impl IntoIterator<Item = &'f HistoryFile>
     }
     footer.chunks.sort_by_key(|(_, span)| span.key());
     for source in &mut sources {
-        // Where two owners recorded the same period, the later owner takes precedence from its first record on.
-        let last = source.chunks.last().map_or(Epoch(0), |(_, span)| span.epoch);
-        let successor = footer.chunks.iter().find(|(_, span)| span.epoch > last && !span.is_imported());
+        // Where two owners recorded the same period, the later owner takes precedence from its
+        // first record on.
+        let last = source
+            .chunks
+            .last()
+            .map_or(Epoch(0), |(_, span)| span.epoch);
+        let successor = footer
+            .chunks
+            .iter()
+            .find(|(_, span)| span.epoch > last && !span.is_imported());
         source.until_ms = successor.map_or(i64::MAX, |(_, span)| span.from_ms);
-        let index_of =
-            |chunks: &[(usize, ChunkSpan)], span: &ChunkSpan| chunks.binary_search_by_key(&span.key(), |(_, span)| span.key()).ok();
+        let index_of = |chunks: &[(usize, ChunkSpan)], span: &ChunkSpan| {
+            chunks
+                .binary_search_by_key(&span.key(), |(_, span)| span.key())
+                .ok()
+        };
         source.output_indices = source
             .file
             .footer()
@@ -53,7 +73,11 @@ pub fn merge<'f>(segment: &str, files: impl IntoIterator<Item = &'f HistoryFile>
     }
     let mut tags: BTreeMap<&str, Vec<(usize, TagRows<'_>)>> = BTreeMap::new();
     for (number, source) in sources.iter().enumerate() {
-        source.file.footer().tags().for_each(|rows| tags.entry(rows.tag).or_default().push((number, rows)));
+        source
+            .file
+            .footer()
+            .tags()
+            .for_each(|rows| tags.entry(rows.tag).or_default().push((number, rows)));
     }
     let mut merged = MergedFile::new(segment, files.iter().any(|file| file.is_hourly()))?;
     for (tag, parts) in tags {
@@ -65,7 +89,14 @@ pub fn merge<'f>(segment: &str, files: impl IntoIterator<Item = &'f HistoryFile>
                 other => {
                     merged.add(tag, other, &footer)?;
                     let (unit, kind) = (part.unit.clone().into_owned(), part.kind.to_owned());
-                    TagRun { unit, kind, every_ms: part.every_ms, tables: vec![], rows: Rows::default(), origins: vec![] }
+                    TagRun {
+                        unit,
+                        kind,
+                        every_ms: part.every_ms,
+                        tables: vec![],
+                        rows: Rows::default(),
+                        origins: vec![],
+                    }
                 }
             };
             source.append_rows(&part, &mut run)?;
@@ -89,39 +120,82 @@ struct MergedFile {
 impl MergedFile {
     fn new(segment: &str, is_hourly: bool) -> io::Result<Self> {
         let writer = FileWriter::new(segment, is_hourly).map_err(invalid_data)?;
-        let embedded =
-            |has_rollup_columns| (!is_hourly).then(|| FileWriter::new(segment, has_rollup_columns)).transpose().map_err(invalid_data);
-        Ok(Self { writer, rollups: embedded(true)?, has_rollups: false, origins: embedded(false)? })
+        let embedded = |has_rollup_columns| {
+            (!is_hourly)
+                .then(|| FileWriter::new(segment, has_rollup_columns))
+                .transpose()
+                .map_err(invalid_data)
+        };
+        Ok(Self {
+            writer,
+            rollups: embedded(true)?,
+            has_rollups: false,
+            origins: embedded(false)?,
+        })
     }
 
     fn add(&mut self, tag: &str, run: Option<TagRun>, footer: &FileFooter) -> io::Result<()> {
-        let Some(TagRun { unit, kind, every_ms, tables, mut rows, origins }) = run.filter(|run| !run.tables.is_empty()) else {
+        let Some(TagRun {
+            unit,
+            kind,
+            every_ms,
+            tables,
+            mut rows,
+            origins,
+        }) = run.filter(|run| !run.tables.is_empty())
+        else {
             return Ok(());
         };
         rows.sort_and_dedup();
         if let Some(writer) = &mut self.origins {
-            writer.add(tag, ("", "", 0), &[], Origins::from_row_origins(origins).to_rows()).map_err(invalid_data)?;
+            writer
+                .add(
+                    tag,
+                    ("", "", 0),
+                    &[],
+                    Origins::from_row_origins(origins).to_rows(),
+                )
+                .map_err(invalid_data)?;
         }
         if let Some(rollups) = self.rollups.as_mut().filter(|_| is_worth_rolling_up(&rows)) {
-            let piece = TagPiece { unit: Cow::Borrowed(&unit), kind: Cow::Borrowed(&kind), rows: Cow::Borrowed(&rows) };
+            let piece = TagPiece {
+                unit: Cow::Borrowed(&unit),
+                kind: Cow::Borrowed(&kind),
+                rows: Cow::Borrowed(&rows),
+            };
             let mut rollup_rows = roll_up_tag(footer, tag, &tables, piece, FINE_ROLLUP_MS);
-            // Keep the last sample unaggregated, because only the next file shows how long its value holds.
+            // Keep the last sample unaggregated, because only the next file shows how long its
+            // value holds.
             let last = rows.len() - 1;
             if rollup_rows.time_ms.last() < rows.time_ms.last() {
                 rollup_rows.extend(&rows, last..last + 1);
             }
-            rollups.add(tag, (&unit, &kind, 0), &tables, rollup_rows).map_err(invalid_data)?;
+            rollups
+                .add(tag, (&unit, &kind, 0), &tables, rollup_rows)
+                .map_err(invalid_data)?;
             self.has_rollups = true;
         }
-        self.writer.add(tag, (&unit, &kind, every_ms), &tables, rows).map_err(invalid_data)
+        self.writer
+            .add(tag, (&unit, &kind, every_ms), &tables, rows)
+            .map_err(invalid_data)
     }
 
     fn finish(self, footer: FileFooter) -> io::Result<Vec<u8>> {
         let embedded_footer = || footer.derived();
-        let rollups =
-            self.rollups.filter(|_| self.has_rollups).map(|rollups| rollups.finish(embedded_footer())).transpose().map_err(invalid_data)?;
-        let origins = self.origins.map(|origins| origins.finish(embedded_footer())).transpose().map_err(invalid_data)?;
-        self.writer.finish_with_embedded(footer, origins, rollups).map_err(invalid_data)
+        let rollups = self
+            .rollups
+            .filter(|_| self.has_rollups)
+            .map(|rollups| rollups.finish(embedded_footer()))
+            .transpose()
+            .map_err(invalid_data)?;
+        let origins = self
+            .origins
+            .map(|origins| origins.finish(embedded_footer()))
+            .transpose()
+            .map_err(invalid_data)?;
+        self.writer
+            .finish_with_embedded(footer, origins, rollups)
+            .map_err(invalid_data)
     }
 }
 
@@ -149,7 +223,8 @@ struct MergeInput<'f> {
     /// The selected chunks, each with its table index.
     chunks: Vec<(usize, ChunkSpan)>,
     origins: OriginsReader<'f>,
-    /// For each chunk of the input file, its index in the merged file. `None` if the chunk is not in this layer.
+    /// For each chunk of the input file, its index in the merged file. `None` if the chunk is not
+    /// in this layer.
     output_indices: Vec<Option<usize>>,
     /// Rows from this time on are superseded by a later owner.
     until_ms: i64,
@@ -162,37 +237,66 @@ type TableSignature<'f> = (&'f FooterTable, Vec<(&'f str, Cow<'f, str>, &'f str,
 
 impl<'f> MergeInput<'f> {
     fn new(file: &'f HistoryFile, selected: &[bool]) -> io::Result<Self> {
-        let chunks =
-            file.footer().chunks.iter().zip(selected).filter(|(_, is_selected)| **is_selected).map(|(chunk, _)| chunk.clone()).collect();
+        let chunks = file
+            .footer()
+            .chunks
+            .iter()
+            .zip(selected)
+            .filter(|(_, is_selected)| **is_selected)
+            .map(|(chunk, _)| chunk.clone())
+            .collect();
         let cursor = Cursor::new(file);
         let origins = OriginsReader::new(file)?;
-        Ok(Self { file, cursor, chunks, origins, output_indices: vec![], until_ms: i64::MAX, tables: BTreeMap::new() })
+        Ok(Self {
+            file,
+            cursor,
+            chunks,
+            origins,
+            output_indices: vec![],
+            until_ms: i64::MAX,
+            tables: BTreeMap::new(),
+        })
     }
 
     /// Appends the rows of `part` that belong to this layer and are not superseded.
     fn append_rows(&mut self, part: &TagRows<'_>, run: &mut TagRun) -> io::Result<()> {
-        let rows = self.cursor.rows(part.rows.clone(), i64::MIN, self.until_ms)?;
+        let rows = self
+            .cursor
+            .rows(part.rows.clone(), i64::MIN, self.until_ms)?;
         for (range, origin) in self.origins.for_rows(&part.rows)?.runs(&rows.time_ms) {
             let output_index = origin.and_then(|origin| *self.output_indices.get(origin)?);
             if origin.is_none() || output_index.is_some() {
-                run.origins.extend(rows.time_ms[range.clone()].iter().map(|time| (*time, output_index)));
+                run.origins.extend(
+                    rows.time_ms[range.clone()]
+                        .iter()
+                        .map(|time| (*time, output_index)),
+                );
                 run.rows.extend(&rows, range);
             }
         }
-        run.tables.extend(part.tables().filter_map(|table| self.tables.get(&table)));
+        run.tables
+            .extend(part.tables().filter_map(|table| self.tables.get(&table)));
         run.tables.sort_unstable();
         run.tables.dedup();
         Ok(())
     }
 
-    /// Adds this layer's chunks and tables to `footer`. A table that equals the last one added is reused.
-    fn add_chunks_and_tables(&mut self, footer: &mut FileFooter, signatures: &mut Vec<TableSignature<'f>>) {
+    /// Adds this layer's chunks and tables to `footer`. A table that equals the last one added is
+    /// reused.
+    fn add_chunks_and_tables(
+        &mut self,
+        footer: &mut FileFooter,
+        signatures: &mut Vec<TableSignature<'f>>,
+    ) {
         let input = self.file.footer();
         for (table, span) in &self.chunks {
             let number = *self.tables.entry(*table).or_insert_with(|| {
                 let tags = input.tags().filter(|tag| tag.is_in(*table));
-                let signature: TableSignature<'f> =
-                    (&input.tables[*table], tags.map(|tag| (tag.tag, tag.unit, tag.kind, tag.every_ms)).collect());
+                let signature: TableSignature<'f> = (
+                    &input.tables[*table],
+                    tags.map(|tag| (tag.tag, tag.unit, tag.kind, tag.every_ms))
+                        .collect(),
+                );
                 if signatures.last() != Some(&signature) {
                     footer.tables.push(signature.0.clone());
                     signatures.push(signature);

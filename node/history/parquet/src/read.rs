@@ -39,19 +39,48 @@ impl HistoryFile {
     /// Opens a file and reads its footer.
     ///
     /// # Errors
-    /// Returns an I/O error, or `InvalidData` if the file is corrupt or was not written by Labkeeper.
+    /// Returns an I/O error, or `InvalidData` if the file is corrupt or was not written by
+    /// Labkeeper.
     pub fn open(file: Arc<dyn LogFile>) -> io::Result<Self> {
         let bytes = file.size()?;
-        Self::open_range(FileRange { file, from: 0, bytes }, HOUR_MS)
+        Self::open_range(
+            FileRange {
+                file,
+                from: 0,
+                bytes,
+            },
+            HOUR_MS,
+        )
     }
 
     fn open_range(source: FileRange, interval_ms: i64) -> io::Result<Self> {
         let file = SerializedFileReader::new(source.clone()).map_err(invalid_data)?;
-        let entries = file.metadata().file_metadata().key_value_metadata().into_iter().flatten();
-        let text = entries.filter(|entry| entry.key == FOOTER_KEY).find_map(|entry| entry.value.as_deref());
-        let foreign_file = || io::Error::new(io::ErrorKind::InvalidData, "the file has no valid Labkeeper footer");
-        let footer = text.and_then(FileFooter::from_text).ok_or_else(foreign_file)?;
-        Ok(Self { file, source, footer, interval_ms, rollups: OnceLock::new(), origins: OnceLock::new() })
+        let entries = file
+            .metadata()
+            .file_metadata()
+            .key_value_metadata()
+            .into_iter()
+            .flatten();
+        let text = entries
+            .filter(|entry| entry.key == FOOTER_KEY)
+            .find_map(|entry| entry.value.as_deref());
+        let foreign_file = || {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the file has no valid Labkeeper footer",
+            )
+        };
+        let footer = text
+            .and_then(FileFooter::from_text)
+            .ok_or_else(foreign_file)?;
+        Ok(Self {
+            file,
+            source,
+            footer,
+            interval_ms,
+            rollups: OnceLock::new(),
+            origins: OnceLock::new(),
+        })
     }
 
     /// Returns the embedded file of rollups over intervals of [`FINE_ROLLUP_MS`], if there is one.
@@ -70,10 +99,20 @@ impl HistoryFile {
         self.embedded(self.footer.origins, &self.origins)
     }
 
-    fn embedded<'r>(&self, location: Option<(u64, u64)>, cache: &'r OnceLock<Box<Self>>) -> io::Result<Option<&'r Self>> {
-        let Some((from, bytes)) = location else { return Ok(None) };
+    fn embedded<'r>(
+        &self,
+        location: Option<(u64, u64)>,
+        cache: &'r OnceLock<Box<Self>>,
+    ) -> io::Result<Option<&'r Self>> {
+        let Some((from, bytes)) = location else {
+            return Ok(None);
+        };
         if cache.get().is_none() {
-            let source = FileRange { file: self.source.file.clone(), from, bytes };
+            let source = FileRange {
+                file: self.source.file.clone(),
+                from,
+                bytes,
+            };
             // If another thread set it first, that thread opened the same file.
             let _ = cache.set(Box::new(Self::open_range(source, FINE_ROLLUP_MS)?));
         }
@@ -98,7 +137,10 @@ impl HistoryFile {
             for offset in (0..bytes).step_by(READ_BYTES) {
                 let block = self
                     .source
-                    .get_bytes(offset, READ_BYTES.min(usize::try_from(bytes - offset).unwrap_or(READ_BYTES)))
+                    .get_bytes(
+                        offset,
+                        READ_BYTES.min(usize::try_from(bytes - offset).unwrap_or(READ_BYTES)),
+                    )
                     .map_err(invalid_data)?;
                 hasher.update(&block);
             }
@@ -106,14 +148,20 @@ impl HistoryFile {
             return if is_intact {
                 Ok(())
             } else {
-                Err(io::Error::new(io::ErrorKind::InvalidData, "the file's checksum does not match its contents"))
+                Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "the file's checksum does not match its contents",
+                ))
             };
         }
         let mut cursor = Cursor::new(self);
-        self.footer.tags().try_for_each(|tag| cursor.rows(tag.rows, i64::MIN, i64::MAX).map(drop))
+        self.footer
+            .tags()
+            .try_for_each(|tag| cursor.rows(tag.rows, i64::MIN, i64::MAX).map(drop))
     }
 
-    /// Returns the periods in which a tag has neither a sample nor a gap for too long. A file of hourly rollups has none.
+    /// Returns the periods in which a tag has neither a sample nor a gap for too long. A file of
+    /// hourly rollups has none.
     ///
     /// # Errors
     /// Same as [`Self::rows`].
@@ -121,12 +169,28 @@ impl HistoryFile {
         let mut cursor = Cursor::new(self);
         let mut result = vec![];
         let spans = effective_spans(self.footer.chunks.iter().map(|(_, span)| span));
-        let tables: BTreeMap<_, usize> = self.footer.chunks.iter().map(|(table, span)| (span.key(), *table)).collect();
+        let tables: BTreeMap<_, usize> = self
+            .footer
+            .chunks
+            .iter()
+            .map(|(table, span)| (span.key(), *table))
+            .collect();
         for tag in self.footer.tags().filter(|tag| tag.every_ms > 0) {
-            let tag_spans = spans.iter().filter(|span| tables.get(&span.key()).is_some_and(|table| tag.is_in(*table)));
+            let tag_spans = spans.iter().filter(|span| {
+                tables
+                    .get(&span.key())
+                    .is_some_and(|table| tag.is_in(*table))
+            });
             let times = cursor.times(tag.rows.clone())?;
-            let periods = find_silences(tag_spans.map(|span| (span, i64::from(tag.every_ms))), &times);
-            result.extend(periods.into_iter().map(|(from_ms, to_ms)| Silence { tag: tag.tag.to_owned(), from_ms, to_ms }));
+            let periods = find_silences(
+                tag_spans.map(|span| (span, i64::from(tag.every_ms))),
+                &times,
+            );
+            result.extend(periods.into_iter().map(|(from_ms, to_ms)| Silence {
+                tag: tag.tag.to_owned(),
+                from_ms,
+                to_ms,
+            }));
         }
         Ok(result)
     }
@@ -139,14 +203,27 @@ impl HistoryFile {
     /// Returns the segment of the file's tags, or `None` if the file has no rows.
     #[must_use]
     pub fn segment(&self) -> Option<&str> {
-        let first_tag = self.file.metadata().row_groups().first()?.columns().first()?.statistics()?.min_bytes_opt()?;
+        let first_tag = self
+            .file
+            .metadata()
+            .row_groups()
+            .first()?
+            .columns()
+            .first()?
+            .statistics()?
+            .min_bytes_opt()?;
         Some(std::str::from_utf8(first_tag).ok()?.split_once('/')?.0)
     }
 
     /// Returns whether the rows are hourly rollups.
     #[must_use]
     pub fn is_hourly(&self) -> bool {
-        self.file.metadata().file_metadata().schema_descr().num_columns() > COLUMNS
+        self.file
+            .metadata()
+            .file_metadata()
+            .schema_descr()
+            .num_columns()
+            > COLUMNS
     }
 
     /// Reads the rows in the range `rows` that have `from <= time < to`, and the row before them.
@@ -180,16 +257,26 @@ struct RowGroup {
 
 impl<'r> Cursor<'r> {
     pub(crate) fn new(reader: &'r HistoryFile) -> Self {
-        Self { reader, group: None }
+        Self {
+            reader,
+            group: None,
+        }
     }
 
-    pub(crate) fn rows(&mut self, rows: Range<usize>, from_ms: i64, to_ms: i64) -> io::Result<Rows> {
+    pub(crate) fn rows(
+        &mut self,
+        rows: Range<usize>,
+        from_ms: i64,
+        to_ms: i64,
+    ) -> io::Result<Rows> {
         let mut result = Rows::default();
         let mut row = rows.start;
         while row < rows.end {
             let group = self.open(row).map_err(invalid_data)?;
             let until = rows.end.min(group.rows.end);
-            group.read(row..until, from_ms, to_ms, &mut result).map_err(invalid_data)?;
+            group
+                .read(row..until, from_ms, to_ms, &mut result)
+                .map_err(invalid_data)?;
             row = until;
         }
         Ok(result)
@@ -210,7 +297,11 @@ impl<'r> Cursor<'r> {
 
     /// Returns the row group that contains `row`, positioned at or before that row.
     fn open(&mut self, row: usize) -> Result<&mut RowGroup> {
-        if !self.group.as_ref().is_some_and(|group| group.rows.contains(&row) && group.time.next_row <= row) {
+        if !self
+            .group
+            .as_ref()
+            .is_some_and(|group| group.rows.contains(&row) && group.time.next_row <= row)
+        {
             let mut from = 0;
             let metadata = self.reader.file.metadata();
             let position = metadata.row_groups().iter().position(|group| {
@@ -221,50 +312,103 @@ impl<'r> Cursor<'r> {
                 from = until;
                 false
             });
-            let number = position.ok_or_else(|| ParquetError::General(format!("the file has no row {row}")))?;
+            let number = position
+                .ok_or_else(|| ParquetError::General(format!("the file has no row {row}")))?;
             let group = self.reader.file.get_row_group(number)?;
-            self.group = Some(RowGroup::open(group.as_ref(), from, self.reader.interval_ms)?);
+            self.group = Some(RowGroup::open(
+                group.as_ref(),
+                from,
+                self.reader.interval_ms,
+            )?);
         }
-        self.group.as_mut().ok_or_else(|| ParquetError::General("no row group".to_owned()))
+        self.group
+            .as_mut()
+            .ok_or_else(|| ParquetError::General("no row group".to_owned()))
     }
 }
 
 impl RowGroup {
     fn open(group: &dyn RowGroupReader, from: usize, interval_ms: i64) -> Result<Self> {
         let rows = from..from + usize::try_from(group.metadata().num_rows()).unwrap_or(0);
-        let wrong_type = |name: &str| ParquetError::General(format!("column {name} has an unexpected type"));
-        let ColumnReader::Int64ColumnReader(time) = group.get_column_reader(1)? else { return Err(wrong_type("time")) };
-        let ColumnReader::DoubleColumnReader(value) = group.get_column_reader(2)? else { return Err(wrong_type("value")) };
-        let ColumnReader::ByteArrayColumnReader(text) = group.get_column_reader(3)? else { return Err(wrong_type("text")) };
-        let ColumnReader::ByteArrayColumnReader(quality) = group.get_column_reader(4)? else { return Err(wrong_type("quality")) };
+        let wrong_type =
+            |name: &str| ParquetError::General(format!("column {name} has an unexpected type"));
+        let ColumnReader::Int64ColumnReader(time) = group.get_column_reader(1)? else {
+            return Err(wrong_type("time"));
+        };
+        let ColumnReader::DoubleColumnReader(value) = group.get_column_reader(2)? else {
+            return Err(wrong_type("value"));
+        };
+        let ColumnReader::ByteArrayColumnReader(text) = group.get_column_reader(3)? else {
+            return Err(wrong_type("text"));
+        };
+        let ColumnReader::ByteArrayColumnReader(quality) = group.get_column_reader(4)? else {
+            return Err(wrong_type("quality"));
+        };
         let rollup_column = |column| match group.get_column_reader(column)? {
-            ColumnReader::DoubleColumnReader(reader) => Ok(ColumnCursor { reader, next_row: from }),
+            ColumnReader::DoubleColumnReader(reader) => Ok(ColumnCursor {
+                reader,
+                next_row: from,
+            }),
             _ => Err(wrong_type("min, max or held_ms")),
         };
-        let rollups = if group.num_columns() > COLUMNS { Some([rollup_column(5)?, rollup_column(6)?, rollup_column(7)?]) } else { None };
-        let (time, value) = (ColumnCursor { reader: time, next_row: from }, ColumnCursor { reader: value, next_row: from });
-        // Most samples are good numbers. Skipping the text and quality columns cuts the time to read a day to a fifth.
+        let rollups = if group.num_columns() > COLUMNS {
+            Some([rollup_column(5)?, rollup_column(6)?, rollup_column(7)?])
+        } else {
+            None
+        };
+        let (time, value) = (
+            ColumnCursor {
+                reader: time,
+                next_row: from,
+            },
+            ColumnCursor {
+                reader: value,
+                next_row: from,
+            },
+        );
+        // Most samples are good numbers. Skipping the text and quality columns cuts the time to
+        // read a day to a fifth.
         let statistics = |column: usize| group.metadata().column(column).statistics();
-        let has_text = statistics(3).and_then(Statistics::null_count_opt).is_none_or(|nulls| nulls < rows.len() as u64);
-        let text = has_text.then_some(ColumnCursor { reader: text, next_row: from });
-        let bounds = statistics(4).filter(|statistics| statistics.min_is_exact() && statistics.max_is_exact());
-        let bounds = bounds.and_then(|statistics| statistics.min_bytes_opt().zip(statistics.max_bytes_opt()));
-        let uniform_quality = bounds.filter(|(min, max)| min == max).map(|(keyword, _)| quality_code(keyword));
+        let has_text = statistics(3)
+            .and_then(Statistics::null_count_opt)
+            .is_none_or(|nulls| nulls < rows.len() as u64);
+        let text = has_text.then_some(ColumnCursor {
+            reader: text,
+            next_row: from,
+        });
+        let bounds = statistics(4)
+            .filter(|statistics| statistics.min_is_exact() && statistics.max_is_exact());
+        let bounds = bounds
+            .and_then(|statistics| statistics.min_bytes_opt().zip(statistics.max_bytes_opt()));
+        let uniform_quality = bounds
+            .filter(|(min, max)| min == max)
+            .map(|(keyword, _)| quality_code(keyword));
         Ok(Self {
             rows,
             time,
             value,
             text,
-            quality: ColumnCursor { reader: quality, next_row: from },
+            quality: ColumnCursor {
+                reader: quality,
+                next_row: from,
+            },
             uniform_quality,
             rollups,
             interval_ms,
         })
     }
 
-    fn read(&mut self, rows: Range<usize>, from_ms: i64, to_ms: i64, into: &mut Rows) -> Result<()> {
+    fn read(
+        &mut self,
+        rows: Range<usize>,
+        from_ms: i64,
+        to_ms: i64,
+        into: &mut Rows,
+    ) -> Result<()> {
         let times = self.time.read(rows.clone())?.values;
-        let from = times.partition_point(|time| *time < from_ms).saturating_sub(1);
+        let from = times
+            .partition_point(|time| *time < from_ms)
+            .saturating_sub(1);
         let until = times.partition_point(|time| *time < to_ms).max(from);
         if from == until {
             return Ok(());
@@ -272,13 +416,21 @@ impl RowGroup {
         let times = &times[from..until];
         let wanted = rows.start + from..rows.start + until;
         let values = self.value.read(wanted.clone())?;
-        let texts = self.text.as_mut().map(|text| text.read(wanted.clone())).transpose()?;
+        let texts = self
+            .text
+            .as_mut()
+            .map(|text| text.read(wanted.clone()))
+            .transpose()?;
         let qualities = match self.uniform_quality {
             Some(code) => vec![code; wanted.len()],
             None => quality_codes(&self.quality.read(wanted.clone())?.values),
         };
         let rollups = match &mut self.rollups {
-            Some([min, max, held_ms]) => Some([min.read(wanted.clone())?, max.read(wanted.clone())?, held_ms.read(wanted)?]),
+            Some([min, max, held_ms]) => Some([
+                min.read(wanted.clone())?,
+                max.read(wanted.clone())?,
+                held_ms.read(wanted)?,
+            ]),
             None => None,
         };
         if texts.is_none() && rollups.is_none() && values.values.len() == times.len() {
@@ -288,12 +440,25 @@ impl RowGroup {
         let mut texts = texts.into_iter().flat_map(ColumnValues::rows);
         let mut rollups = rollups.map(|rollups| rollups.map(ColumnValues::rows));
         for ((time, value), quality) in times.iter().zip(values.rows()).zip(qualities) {
-            let text = texts.next().flatten().map(|text| String::from_utf8_lossy(text.data()).into_owned());
+            let text = texts
+                .next()
+                .flatten()
+                .map(|text| String::from_utf8_lossy(text.data()).into_owned());
             let stored = StoredValue::from_columns(value, text, quality);
-            match rollups.as_mut().map(|rollups| rollups.each_mut().map(|column| column.next().flatten())) {
-                Some([Some(min), Some(max), Some(held_ms)]) => {
-                    into.push_rollup(*time, stored, Rollup { min, max, held_ms, interval_ms: self.interval_ms })
-                }
+            match rollups
+                .as_mut()
+                .map(|rollups| rollups.each_mut().map(|column| column.next().flatten()))
+            {
+                Some([Some(min), Some(max), Some(held_ms)]) => into.push_rollup(
+                    *time,
+                    stored,
+                    Rollup {
+                        min,
+                        max,
+                        held_ms,
+                        interval_ms: self.interval_ms,
+                    },
+                ),
                 _ => into.push(*time, stored),
             }
         }
@@ -312,7 +477,8 @@ struct ColumnCursor<T: DataType> {
 struct ColumnValues<V> {
     /// The non-null values.
     values: Vec<V>,
-    /// The Parquet definition levels. A level is above zero for each row that has a value. The list is empty if the column is not nullable.
+    /// The Parquet definition levels. A level is above zero for each row that has a value. The list
+    /// is empty if the column is not nullable.
     levels: Vec<i16>,
 }
 
@@ -321,7 +487,13 @@ impl<V> ColumnValues<V> {
     fn rows(self) -> impl Iterator<Item = Option<V>> {
         let rows = self.values.len().max(self.levels.len());
         let mut values = self.values.into_iter();
-        (0..rows).map(move |row| if self.levels.get(row).is_none_or(|level| *level > 0) { values.next() } else { None })
+        (0..rows).map(move |row| {
+            if self.levels.get(row).is_none_or(|level| *level > 0) {
+                values.next()
+            } else {
+                None
+            }
+        })
     }
 }
 
@@ -331,29 +503,42 @@ impl<T: DataType> ColumnCursor<T> {
         self.reader.skip_records(rows.start - self.next_row)?;
         let mut values = Vec::with_capacity(rows.len());
         let mut levels = vec![];
-        let (count, ..) = self.reader.read_records(rows.len(), Some(&mut levels), None, &mut values)?;
+        let (count, ..) =
+            self.reader
+                .read_records(rows.len(), Some(&mut levels), None, &mut values)?;
         self.next_row = rows.end;
         if count != rows.len() {
-            return Err(ParquetError::General(format!("the column ends after {count} of {} rows", rows.len())));
+            return Err(ParquetError::General(format!(
+                "the column ends after {count} of {} rows",
+                rows.len()
+            )));
         }
         Ok(ColumnValues { values, levels })
     }
 }
 
-/// Converts quality keywords to codes. Most rows repeat the previous keyword, so each run is looked up once.
+/// Converts quality keywords to codes. Most rows repeat the previous keyword, so each run is looked
+/// up once.
 fn quality_codes(keywords: &[ByteArray]) -> Vec<u8> {
     let runs = keywords.chunk_by(|keyword, next| keyword.data() == next.data());
-    runs.flat_map(|run| std::iter::repeat_n(quality_code(run[0].data()), run.len())).collect()
+    runs.flat_map(|run| std::iter::repeat_n(quality_code(run[0].data()), run.len()))
+        .collect()
 }
 
-/// Returns the code of a quality keyword. An unknown keyword, written by a later version, is treated as bad.
+/// Returns the code of a quality keyword. An unknown keyword, written by a later version, is
+/// treated as bad.
 fn quality_code(keyword: &[u8]) -> u8 {
-    static CODES: LazyLock<BTreeMap<&'static [u8], u8>> =
-        LazyLock::new(|| (1..64).rev().map(|number| (QualityByte(number).quality().as_str().as_bytes(), number)).collect());
+    static CODES: LazyLock<BTreeMap<&'static [u8], u8>> = LazyLock::new(|| {
+        (1..64)
+            .rev()
+            .map(|number| (QualityByte(number).quality().as_str().as_bytes(), number))
+            .collect()
+    });
     CODES.get(keyword).copied().unwrap_or(u8::MAX >> 2)
 }
 
-/// A byte range of a file for the `parquet` crate to read: either the whole file or an embedded one.
+/// A byte range of a file for the `parquet` crate to read: either the whole file or an embedded
+/// one.
 #[derive(Clone)]
 struct FileRange {
     file: Arc<dyn LogFile>,
@@ -377,12 +562,21 @@ impl ChunkReader for FileRange {
     type T = BufReader<RangeReader>;
 
     fn get_read(&self, start: u64) -> Result<Self::T> {
-        Ok(BufReader::new(RangeReader { file: self.file.clone(), range: self.from + start..self.from + self.bytes }))
+        Ok(BufReader::new(RangeReader {
+            file: self.file.clone(),
+            range: self.from + start..self.from + self.bytes,
+        }))
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
-        if start.checked_add(length as u64).is_none_or(|end| end > self.bytes) {
-            return Err(ParquetError::EOF(format!("the file has {} bytes, but {length} bytes are expected at offset {start}", self.bytes)));
+        if start
+            .checked_add(length as u64)
+            .is_none_or(|end| end > self.bytes)
+        {
+            return Err(ParquetError::EOF(format!(
+                "the file has {} bytes, but {length} bytes are expected at offset {start}",
+                self.bytes
+            )));
         }
         let mut bytes = vec![0; length];
         self.file.read(&mut bytes, self.from + start)?;
@@ -392,7 +586,8 @@ impl ChunkReader for FileRange {
 
 impl Read for RangeReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let remaining = usize::try_from(self.range.end.saturating_sub(self.range.start)).unwrap_or(usize::MAX);
+        let remaining =
+            usize::try_from(self.range.end.saturating_sub(self.range.start)).unwrap_or(usize::MAX);
         let length = buffer.len().min(remaining);
         self.file.read(&mut buffer[..length], self.range.start)?;
         self.range.start += length as u64;
@@ -409,7 +604,9 @@ impl LogFile for MemoryFile {
     }
 
     fn read(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let slice = usize::try_from(offset).ok().and_then(|offset| self.0.get(offset..)?.get(..buffer.len()));
+        let slice = usize::try_from(offset)
+            .ok()
+            .and_then(|offset| self.0.get(offset..)?.get(..buffer.len()));
         buffer.copy_from_slice(slice.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }

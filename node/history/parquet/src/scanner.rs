@@ -29,14 +29,25 @@ pub struct TagScanner<'r> {
 type Tags<'r> = Box<dyn Iterator<Item = TagRows<'r>> + 'r>;
 
 impl HistoryFile {
-    /// Returns a scanner of the selected chunks. With `allow_rollups`, it returns rollups instead of samples where the file has them.
+    /// Returns a scanner of the selected chunks. With `allow_rollups`, it returns rollups instead
+    /// of samples where the file has them.
     #[must_use]
     pub fn scanner(&self, selected: &[bool], allow_rollups: bool) -> TagScanner<'_> {
-        // If the rollups are corrupt, the samples are read instead; `verify` reports the corruption. A rollup may cover several chunks, so
-        // rollups are used only if all chunks are selected.
-        let rollups = if allow_rollups && !selected.contains(&false) { self.rollups().ok().flatten() } else { None };
-        let chunks =
-            self.footer().chunks.iter().zip(selected).filter(|(_, is_selected)| **is_selected).map(|((table, span), _)| (*table, span));
+        // If the rollups are corrupt, the samples are read instead; `verify` reports the
+        // corruption. A rollup may cover several chunks, so rollups are used only if all chunks are
+        // selected.
+        let rollups = if allow_rollups && !selected.contains(&false) {
+            self.rollups().ok().flatten()
+        } else {
+            None
+        };
+        let chunks = self
+            .footer()
+            .chunks
+            .iter()
+            .zip(selected)
+            .filter(|(_, is_selected)| **is_selected)
+            .map(|((table, span), _)| (*table, span));
         let rollups = rollups.map(|rollups| Box::new(rollups.scanner(selected, false)));
         let chunks = chunks.collect();
         let selected = selected.to_vec();
@@ -81,23 +92,43 @@ impl<'r> TagScanner<'r> {
         let tag = lines.first().map_or("", |line| line.tag);
         let chunk_info = |(table, span): &(usize, &'r ChunkSpan)| {
             let FooterTable { node, cause } = &footer.tables[*table];
-            ChunkInfo { span, node, cause, is_recorded: is_recorded[*table], tag }
+            ChunkInfo {
+                span,
+                node,
+                cause,
+                is_recorded: is_recorded[*table],
+                tag,
+            }
         };
         let chunks = self.chunks.iter().map(chunk_info).collect();
         let mut pieces = vec![];
-        for TagRows { unit, kind, rows, .. } in lines {
+        for TagRows {
+            unit, kind, rows, ..
+        } in lines
+        {
             let mut samples = self.cursor.rows(rows.clone(), from_ms, to_ms)?;
             if self.chunks.len() < self.selected.len() {
-                let origins = self.origins.take().map_or_else(|| OriginsReader::new(self.reader), Ok)?;
-                samples = self.origins.insert(origins).for_rows(&rows)?.select(&samples, &self.selected);
+                let origins = self
+                    .origins
+                    .take()
+                    .map_or_else(|| OriginsReader::new(self.reader), Ok)?;
+                samples = self
+                    .origins
+                    .insert(origins)
+                    .for_rows(&rows)?
+                    .select(&samples, &self.selected);
             }
-            pieces.push(TagPiece { unit, kind: kind.into(), rows: Cow::Owned(samples) });
+            pieces.push(TagPiece {
+                unit,
+                kind: kind.into(),
+                rows: Cow::Owned(samples),
+            });
         }
         Ok(TagPart { chunks, pieces })
     }
 
-    /// Returns the footer lines of `tag`. Tags are sorted by name, so the search restarts from the beginning unless `tag` follows the last
-    /// one requested.
+    /// Returns the footer lines of `tag`. Tags are sorted by name, so the search restarts from the
+    /// beginning unless `tag` follows the last one requested.
     fn find(&mut self, tag: &str) -> Vec<TagRows<'r>> {
         if tag <= self.last_tag.as_str() {
             self.tags = tags(self.reader);

@@ -11,7 +11,9 @@ use parquet::data_type::{ByteArrayType, DataType, DoubleType, Int64Type};
 use parquet::errors::Result;
 use parquet::file::metadata::{KeyValue, SortingColumn};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter, SerializedRowGroupWriter};
+use parquet::file::writer::{
+    SerializedColumnWriter, SerializedFileWriter, SerializedRowGroupWriter,
+};
 use parquet::schema::parser::parse_message_type;
 use parquet::schema::types::ColumnPath;
 use std::io;
@@ -44,10 +46,17 @@ pub fn write_chunk(segment: &str, chunk: &Chunk) -> io::Result<Vec<u8>> {
     let mut writer = FileWriter::new(segment, false).map_err(invalid_data)?;
     for (tag, mut rows) in chunk.tags() {
         rows.sort_and_dedup();
-        writer.add(&tag.tag, (&tag.unit, &tag.kind, tag.every_ms), &[0], rows).map_err(invalid_data)?;
+        writer
+            .add(&tag.tag, (&tag.unit, &tag.kind, tag.every_ms), &[0], rows)
+            .map_err(invalid_data)?;
     }
-    let tables = vec![FooterTable { node: header.node.clone(), cause: header.cause.clone() }];
-    writer.finish(FileFooter::new(tables, vec![(0, chunk.span.clone())])).map_err(invalid_data)
+    let tables = vec![FooterTable {
+        node: header.node.clone(),
+        cause: header.cause.clone(),
+    }];
+    writer
+        .finish(FileFooter::new(tables, vec![(0, chunk.span.clone())]))
+        .map_err(invalid_data)
 }
 
 /// A file under construction. Tags must be added in name order.
@@ -63,7 +72,11 @@ pub(crate) struct FileWriter {
 impl FileWriter {
     pub(crate) fn new(segment: &str, is_hourly: bool) -> Result<Self> {
         let column = |name: &str| ColumnPath::from(name);
-        let sorted_by = |column_idx| SortingColumn { column_idx, descending: false, nulls_first: false };
+        let sorted_by = |column_idx| SortingColumn {
+            column_idx,
+            descending: false,
+            nulls_first: false,
+        };
         let properties = WriterProperties::builder()
             .set_created_by("labkeeper".to_owned())
             .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
@@ -72,27 +85,52 @@ impl FileWriter {
             .set_column_dictionary_enabled(column("value"), false)
             .set_column_encoding(column("value"), Encoding::PLAIN)
             .set_sorting_columns(Some(vec![sorted_by(0), sorted_by(1)]))
-            // Other programs use the statistics to skip row groups, and our reader uses them to skip columns. Per-page statistics would
-            // make the footer as large as the data.
+            // Other programs use the statistics to skip row groups, and our reader uses them to
+            // skip columns. Per-page statistics would make the footer as large as the data.
             .set_statistics_enabled(EnabledStatistics::Chunk)
             .set_offset_index_disabled(true)
             // Each batch that is written becomes one page.
             .set_write_batch_size(PAGE_ROWS_MAX)
             .set_data_page_row_count_limit(1)
             .build();
-        let schema = format!("message samples {{ {COLUMNS} {} }}", if is_hourly { ROLLUP_COLUMNS } else { "" });
-        let file = SerializedFileWriter::new(vec![], Arc::new(parse_message_type(&schema)?), Arc::new(properties))?;
-        Ok(Self { segment: base_segment(segment).to_owned(), file, footer: FileFooter::default(), group: vec![], group_rows: 0, is_hourly })
+        let schema = format!(
+            "message samples {{ {COLUMNS} {} }}",
+            if is_hourly { ROLLUP_COLUMNS } else { "" }
+        );
+        let file = SerializedFileWriter::new(
+            vec![],
+            Arc::new(parse_message_type(&schema)?),
+            Arc::new(properties),
+        )?;
+        Ok(Self {
+            segment: base_segment(segment).to_owned(),
+            file,
+            footer: FileFooter::default(),
+            group: vec![],
+            group_rows: 0,
+            is_hourly,
+        })
     }
 
     /// Adds rows of "device/tag". `config` is their unit, type and maximum sample interval.
-    pub(crate) fn add(&mut self, tag: &str, config: (&str, &str, u32), tables: &[usize], rows: Rows) -> Result<()> {
-        self.footer.add_tag(tag, config, rows.len(), tables.iter().copied());
+    pub(crate) fn add(
+        &mut self,
+        tag: &str,
+        config: (&str, &str, u32),
+        tables: &[usize],
+        rows: Rows,
+    ) -> Result<()> {
+        self.footer
+            .add_tag(tag, config, rows.len(), tables.iter().copied());
         self.group_rows += rows.len();
         if !rows.is_empty() {
             self.group.push((format!("{}/{tag}", self.segment), rows));
         }
-        if self.group_rows >= GROUP_ROWS { self.end_group() } else { Ok(()) }
+        if self.group_rows >= GROUP_ROWS {
+            self.end_group()
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the encoded file. `footer` supplies all metadata except the tag lines.
@@ -111,7 +149,10 @@ impl FileWriter {
             self.end_group()?;
         }
         self.file.flush()?;
-        for (location, embedded) in [(&mut footer.origins, origins), (&mut footer.rollups, rollups)] {
+        for (location, embedded) in [
+            (&mut footer.origins, origins),
+            (&mut footer.rollups, rollups),
+        ] {
             let Some(embedded) = embedded else { continue };
             *location = Some((self.file.inner().len() as u64, embedded.len() as u64));
             self.file.write_all(&embedded)?;
@@ -120,7 +161,8 @@ impl FileWriter {
         let data = self.file.inner();
         footer.data = Some((data.len() as u64, crc32fast::hash(data)));
         let text = self.footer.with_metadata_of(footer).to_text();
-        self.file.append_key_value_metadata(KeyValue::new(FOOTER_KEY.to_owned(), text));
+        self.file
+            .append_key_value_metadata(KeyValue::new(FOOTER_KEY.to_owned(), text));
         self.file.into_inner()
     }
 
@@ -130,20 +172,44 @@ impl FileWriter {
         let [tag, quality] = [0, 4].map(|column| self.file.schema_descr().column(column));
         let mut group = self.file.next_row_group()?;
         let pages = split_into_pages(&tags);
-        rle_column::write(&mut group, tag, &tags.iter().map(|(tag, rows)| (tag.as_str(), rows.len())).collect::<Vec<_>>())?;
+        rle_column::write(
+            &mut group,
+            tag,
+            &tags
+                .iter()
+                .map(|(tag, rows)| (tag.as_str(), rows.len()))
+                .collect::<Vec<_>>(),
+        )?;
         write_column::<Int64Type>(&mut group, &pages, |rows, row| Some(rows.time_ms[row]))?;
         write_column::<DoubleType>(&mut group, &pages, |rows, row| {
             let quality_byte = rows.quality_byte[row];
-            // A rollup has the worst quality of its interval, but its mean covers only the usable samples.
-            let is_mean = || rows.rollups.contains_key(&row) && !quality_byte.is_empty() && !quality_byte.is_text();
+            // A rollup has the worst quality of its interval, but its mean covers only the usable
+            // samples.
+            let is_mean = || {
+                rows.rollups.contains_key(&row)
+                    && !quality_byte.is_empty()
+                    && !quality_byte.is_text()
+            };
             (quality_byte.is_usable_number() || is_mean()).then_some(rows.value[row])
         })?;
         write_column::<ByteArrayType>(&mut group, &pages, |rows, row| {
-            rows.text.get(&row).filter(|_| !rows.quality_byte[row].is_bad()).map(|text| text.as_str().into())
+            rows.text
+                .get(&row)
+                .filter(|_| !rows.quality_byte[row].is_bad())
+                .map(|text| text.as_str().into())
         })?;
-        rle_column::write(&mut group, quality, &tags.iter().flat_map(|(_, rows)| quality_runs(rows)).collect::<Vec<_>>())?;
+        rle_column::write(
+            &mut group,
+            quality,
+            &tags
+                .iter()
+                .flat_map(|(_, rows)| quality_runs(rows))
+                .collect::<Vec<_>>(),
+        )?;
         if self.is_hourly {
-            let rollup = |field: fn(&Rollup) -> f64| move |rows: &Rows, row: usize| rows.rollups.get(&row).map(field);
+            let rollup = |field: fn(&Rollup) -> f64| {
+                move |rows: &Rows, row: usize| rows.rollups.get(&row).map(field)
+            };
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.min))?;
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.max))?;
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.held_ms))?;
@@ -154,7 +220,9 @@ impl FileWriter {
 }
 
 fn quality_runs(rows: &Rows) -> impl Iterator<Item = StringRun<'static>> {
-    rows.quality_byte.chunk_by(|a, b| a.quality_code() == b.quality_code()).map(|run| (run[0].quality().as_str(), run.len()))
+    rows.quality_byte
+        .chunk_by(|a, b| a.quality_code() == b.quality_code())
+        .map(|run| (run[0].quality().as_str(), run.len()))
 }
 
 /// The row ranges of one or more tags that share a page.
@@ -162,7 +230,8 @@ type Page<'t> = Vec<(&'t Rows, std::ops::Range<usize>)>;
 
 /// Splits the rows into pages. Large tags get their own pages, and small tags share one.
 fn split_into_pages(tags: &[(String, Rows)]) -> Vec<Page<'_>> {
-    let (mut pages, mut page, mut page_rows): (Vec<Page<'_>>, Page<'_>, usize) = (vec![], vec![], 0);
+    let (mut pages, mut page, mut page_rows): (Vec<Page<'_>>, Page<'_>, usize) =
+        (vec![], vec![], 0);
     for (_, rows) in tags {
         for from in (0..rows.len()).step_by(PAGE_ROWS_MAX) {
             let range = from..rows.len().min(from + PAGE_ROWS_MAX);
@@ -188,7 +257,9 @@ fn write_column<T: DataType>(
     pages: &[Page<'_>],
     value: impl Fn(&Rows, usize) -> Option<T::T>,
 ) -> Result<()> {
-    let Some(mut column): Option<SerializedColumnWriter<'_>> = group.next_column()? else { return Ok(()) };
+    let Some(mut column): Option<SerializedColumnWriter<'_>> = group.next_column()? else {
+        return Ok(());
+    };
     let writer = column.typed::<T>();
     let is_optional = writer.get_descriptor().max_def_level() > 0;
     let (mut levels, mut values) = (vec![], vec![]);

@@ -32,11 +32,19 @@ impl Recorder {
     /// Returns the disk usage. The daily average covers up to a week before `today`.
     #[must_use]
     pub fn storage_usage(&self, today: i64) -> StorageUsage {
-        let files = |tier| self.store(tier).map(|store| store.files()).unwrap_or_default();
+        let files = |tier| {
+            self.store(tier)
+                .map(|store| store.files())
+                .unwrap_or_default()
+        };
         let (samples, hours) = (files(Tier::Samples), files(Tier::Hours));
         let from_day = samples.keys().map(|name| name.day).min();
         let days = from_day.map_or(1, |from| (today - from).clamp(1, AVERAGE_DAYS));
-        let recent_bytes: u64 = samples.iter().filter(|(name, _)| (today - days..today).contains(&name.day)).map(|(_, bytes)| bytes).sum();
+        let recent_bytes: u64 = samples
+            .iter()
+            .filter(|(name, _)| (today - days..today).contains(&name.day))
+            .map(|(_, bytes)| bytes)
+            .sum();
         StorageUsage {
             samples_bytes: samples.values().sum(),
             hours_bytes: hours.values().sum(),
@@ -49,18 +57,32 @@ impl Recorder {
     /// Returns the names of all files.
     #[must_use]
     pub fn files(&self) -> Vec<(Tier, FileName)> {
-        let files_of = |tier| self.store(tier).map(|store| store.files()).unwrap_or_default().into_keys().map(move |name| (tier, name));
-        files_of(Tier::Samples).chain(files_of(Tier::Hours)).collect()
+        let files_of = |tier| {
+            self.store(tier)
+                .map(|store| store.files())
+                .unwrap_or_default()
+                .into_keys()
+                .map(move |name| (tier, name))
+        };
+        files_of(Tier::Samples)
+            .chain(files_of(Tier::Hours))
+            .collect()
     }
 
-    /// Verifies a file. Returns `false` if it is corrupt. The file is then quarantined, and another node's copy is fetched.
+    /// Verifies a file. Returns `false` if it is corrupt. The file is then quarantined, and another
+    /// node's copy is fetched.
     ///
     /// # Errors
     /// Returns an I/O error.
     pub fn verify_file(&self, tier: Tier, name: &FileName) -> io::Result<bool> {
-        let Some(store) = self.store(tier) else { return Ok(true) };
-        // The file has been merged into another one, or it was quarantined because even its footer is unreadable.
-        let Some(file) = store.read(name)? else { return Ok(!store.is_quarantined(name)?) };
+        let Some(store) = self.store(tier) else {
+            return Ok(true);
+        };
+        // The file has been merged into another one, or it was quarantined because even its footer
+        // is unreadable.
+        let Some(file) = store.read(name)? else {
+            return Ok(!store.is_quarantined(name)?);
+        };
         match file.verify() {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 store.quarantine(name, &error);
@@ -70,29 +92,51 @@ impl Recorder {
         }
     }
 
-    /// Returns the silences in a file, which indicate bugs in Labkeeper. Reads all timestamps of the file.
+    /// Returns the silences in a file, which indicate bugs in Labkeeper. Reads all timestamps of
+    /// the file.
     ///
     /// # Errors
     /// Returns an I/O error, or `InvalidData` if the file is corrupt.
     pub fn silences(&self, tier: Tier, name: &FileName) -> io::Result<Vec<Silence>> {
-        let file = self.store(tier).map_or(Ok(None), |store| store.read(name))?;
+        let file = self
+            .store(tier)
+            .map_or(Ok(None), |store| store.read(name))?;
         let silences = file.map_or(Ok(vec![]), |file| file.silences())?;
-        Ok(silences.into_iter().map(|silence| silence.with_segment(&name.segment)).collect())
+        Ok(silences
+            .into_iter()
+            .map(|silence| silence.with_segment(&name.segment))
+            .collect())
     }
 
     /// Returns the silences in the chunks that have not been flushed.
     #[must_use]
     pub fn silences_in_memory(&self) -> Vec<Silence> {
-        let segments: Vec<(String, Chunks)> =
-            self.head.read().segments().map(|(segment, chunks)| (segment.to_owned(), chunks.clone())).collect();
+        let segments: Vec<(String, Chunks)> = self
+            .head
+            .read()
+            .segments()
+            .map(|(segment, chunks)| (segment.to_owned(), chunks.clone()))
+            .collect();
         let mut silences = vec![];
         for (segment, chunks) in &segments {
-            silences.extend(silences_in_chunks(chunks).into_iter().map(|silence| silence.with_segment(segment)));
+            silences.extend(
+                silences_in_chunks(chunks)
+                    .into_iter()
+                    .map(|silence| silence.with_segment(segment)),
+            );
         }
         silences
     }
 
-    pub(crate) fn open_store(&self, tier: Tier, folder: Box<dyn Folder>) -> io::Result<Arc<FileStore>> {
-        Ok(Arc::new(FileStore::open(tier, folder, self.missing.clone())?))
+    pub(crate) fn open_store(
+        &self,
+        tier: Tier,
+        folder: Box<dyn Folder>,
+    ) -> io::Result<Arc<FileStore>> {
+        Ok(Arc::new(FileStore::open(
+            tier,
+            folder,
+            self.missing.clone(),
+        )?))
     }
 }

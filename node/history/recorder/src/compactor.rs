@@ -1,10 +1,14 @@
-//! Flushes finished chunks to Parquet, merges small files, builds hourly rollups and applies retention.
+//! Flushes finished chunks to Parquet, merges small files, builds hourly rollups and applies
+//! retention.
 
 use crate::file_store::FileStore;
 use crate::recorder::Recorder;
 use labkeeper_disk::Folder;
 use labkeeper_history::exchange::{ChunkEnds, StoredFile, has_new_records, merge_longest};
-use labkeeper_history::files::{FileName, SegmentDays, Tier, day_of, files_to_delete, files_to_merge, is_day_closed, oldest_retained_day};
+use labkeeper_history::files::{
+    FileName, SegmentDays, Tier, day_of, files_to_delete, files_to_merge, is_day_closed,
+    oldest_retained_day,
+};
 use labkeeper_history::head;
 use labkeeper_parquet::{HistoryFile, build_hourly_rollups, merge, write_chunk};
 use parking_lot::Mutex;
@@ -33,74 +37,137 @@ pub(crate) struct Compactor {
 }
 
 impl Compactor {
-    /// Opens the directories of samples and hourly rollups, and makes their files available to queries.
+    /// Opens the directories of samples and hourly rollups, and makes their files available to
+    /// queries.
     ///
     /// # Errors
     /// Returns an I/O error.
-    pub(crate) fn open(recorder: Arc<Recorder>, [samples, hours]: [Box<dyn Folder>; 2]) -> io::Result<Self> {
-        let (samples, hours) = (recorder.open_store(Tier::Samples, samples)?, recorder.open_store(Tier::Hours, hours)?);
+    pub(crate) fn open(
+        recorder: Arc<Recorder>,
+        [samples, hours]: [Box<dyn Folder>; 2],
+    ) -> io::Result<Self> {
+        let (samples, hours) = (
+            recorder.open_store(Tier::Samples, samples)?,
+            recorder.open_store(Tier::Hours, hours)?,
+        );
         *recorder.stores.write() = Some([samples.clone(), hours.clone()]);
         let in_memory: BTreeMap<String, i64> = {
             let head = recorder.head.read();
-            let first_day = |chunks: &head::Chunks| chunks.values().map(|chunk| day_of(chunk.span.to_ms)).min();
-            head.segments().filter_map(|(segment, chunks)| Some((segment.to_owned(), first_day(chunks)?))).collect()
+            let first_day =
+                |chunks: &head::Chunks| chunks.values().map(|chunk| day_of(chunk.span.to_ms)).min();
+            head.segments()
+                .filter_map(|(segment, chunks)| Some((segment.to_owned(), first_day(chunks)?)))
+                .collect()
         };
-        // After a power cut, the input files of a merge may still exist. Also, the head (the chunks in memory) does not know which chunks
-        // are already flushed or exist only in files.
+        // After a power cut, the input files of a merge may still exist. Also, the head (the chunks
+        // in memory) does not know which chunks are already flushed or exist only in files.
         for store in [&samples, &hours] {
             let files = store.files();
-            let days: BTreeSet<(String, i64)> = files.keys().map(|name| (name.segment.clone(), name.day)).collect();
+            let days: BTreeSet<(String, i64)> = files
+                .keys()
+                .map(|name| (name.segment.clone(), name.day))
+                .collect();
             for (segment, day) in days {
-                let has_several_files = files.keys().filter(|name| name.segment == segment && name.day == day).nth(1).is_some();
+                let has_several_files = files
+                    .keys()
+                    .filter(|name| name.segment == segment && name.day == day)
+                    .nth(1)
+                    .is_some();
                 if has_several_files || in_memory.get(&segment).is_some_and(|first| *first <= day) {
                     recorder.reconcile_day(store, &segment, day)?;
                 }
             }
         }
-        Ok(Self { recorder, samples, hours, rolled_up: Mutex::default() })
+        Ok(Self {
+            recorder,
+            samples,
+            hours,
+            rolled_up: Mutex::default(),
+        })
     }
 
     /// Does all pending work. If the disk has no free space, files are only deleted.
     ///
     /// # Errors
     /// Returns an I/O error. The remaining work is done in the next round.
-    pub(crate) fn round(&self, now_ms: i64, retention: Retention, has_space: bool) -> io::Result<()> {
+    pub(crate) fn round(
+        &self,
+        now_ms: i64,
+        retention: Retention,
+        has_space: bool,
+    ) -> io::Result<()> {
         if self.samples.has_lost_file.swap(false, Ordering::Relaxed) {
             self.requeue_lost_chunks()?;
         }
         // Flushing comes before merging, because imports wait for it.
         while has_space && (self.flush_one(now_ms)? || self.compact_one(now_ms)?) {}
         // Hourly rollups are small and are never deleted.
-        self.recorder.bytes_max.store(retention.bytes_max, Ordering::Relaxed);
-        let bytes_max = retention.bytes_max.saturating_sub(self.hours.files().values().sum());
-        let mut expired = files_to_delete(&self.samples.files(), now_ms, retention.period, bytes_max);
-        // Keep the days that are still being imported. Their rollups are built when they are complete.
+        self.recorder
+            .bytes_max
+            .store(retention.bytes_max, Ordering::Relaxed);
+        let bytes_max = retention
+            .bytes_max
+            .saturating_sub(self.hours.files().values().sum());
+        let mut expired =
+            files_to_delete(&self.samples.files(), now_ms, retention.period, bytes_max);
+        // Keep the days that are still being imported. Their rollups are built when they are
+        // complete.
         let importing = self.recorder.head.read().days_being_imported();
         expired.retain(|name| !importing.contains(&(name.segment.clone(), name.day)));
         // Other nodes may retain more, so prevent deleted days from being fetched again.
-        let oldest = expired.iter().map(|name| name.day + 1).chain([oldest_retained_day(now_ms, retention.period)]).max();
-        self.samples.oldest_day.fetch_max(oldest.unwrap_or(i64::MIN), Ordering::Relaxed);
+        let oldest = expired
+            .iter()
+            .map(|name| name.day + 1)
+            .chain([oldest_retained_day(now_ms, retention.period)])
+            .max();
+        self.samples
+            .oldest_day
+            .fetch_max(oldest.unwrap_or(i64::MIN), Ordering::Relaxed);
         self.samples.delete(&expired)
     }
 
-    /// Marks the chunks of a corrupt file as unflushed if they are still in memory, so that they are written again.
+    /// Marks the chunks of a corrupt file as unflushed if they are still in memory, so that they
+    /// are written again.
     fn requeue_lost_chunks(&self) -> io::Result<()> {
-        let segments: Vec<String> = self.recorder.head.read().segments().map(|(segment, _)| segment.to_owned()).collect();
-        let files = self.recorder.stored_files(Tier::Samples, i64::MIN..i64::MAX)?;
+        let segments: Vec<String> = self
+            .recorder
+            .head
+            .read()
+            .segments()
+            .map(|(segment, _)| segment.to_owned())
+            .collect();
+        let files = self
+            .recorder
+            .stored_files(Tier::Samples, i64::MIN..i64::MAX)?;
         for segment in segments {
             let mut in_files = ChunkEnds::new();
-            files.iter().filter(|file| file.name.segment == segment).for_each(|file| merge_longest(&mut in_files, &file.chunks));
-            self.recorder.head.write().reset_flushed(&segment, &in_files);
+            files
+                .iter()
+                .filter(|file| file.name.segment == segment)
+                .for_each(|file| merge_longest(&mut in_files, &file.chunks));
+            self.recorder
+                .head
+                .write()
+                .reset_flushed(&segment, &in_files);
         }
         Ok(())
     }
 
     /// Flushes one finished chunk. Returns `false` if there is none.
     fn flush_one(&self, now_ms: i64) -> io::Result<bool> {
-        let next = self.recorder.head.read().chunks_to_flush(now_ms).next().map(|(segment, chunk)| (segment.to_owned(), chunk.clone()));
-        let Some((segment, chunk)) = next else { return Ok(false) };
+        let next = self
+            .recorder
+            .head
+            .read()
+            .chunks_to_flush(now_ms)
+            .next()
+            .map(|(segment, chunk)| (segment.to_owned(), chunk.clone()));
+        let Some((segment, chunk)) = next else {
+            return Ok(false);
+        };
         let day = day_of(chunk.span.to_ms);
-        self.samples.put(&segment, day, &write_chunk(&segment, &chunk)?, &[])?;
+        self.samples
+            .put(&segment, day, &write_chunk(&segment, &chunk)?, &[])?;
         if chunk.was_flushed() {
             // More records arrived after the first flush, so the earlier file is redundant.
             self.recorder.reconcile_day(&self.samples, &segment, day)?;
@@ -112,8 +179,9 @@ impl Compactor {
         Ok(true)
     }
 
-    /// Performs one merge or builds one file of rollups. Returns `false` if there is nothing to do. A day that is being imported is skipped
-    /// until it is complete, or it would be rewritten after every batch.
+    /// Performs one merge or builds one file of rollups. Returns `false` if there is nothing to do.
+    /// A day that is being imported is skipped until it is complete, or it would be rewritten after
+    /// every batch.
     fn compact_one(&self, now_ms: i64) -> io::Result<bool> {
         let importing = self.recorder.head.read().days_being_imported();
         Ok(self.merge_one(&self.samples, now_ms, &importing)?
@@ -122,9 +190,18 @@ impl Compactor {
     }
 
     /// Merges one group of files. Returns `false` if no merge is due.
-    fn merge_one(&self, store: &FileStore, now_ms: i64, importing: &SegmentDays) -> io::Result<bool> {
-        let Some(names) = files_to_merge(&store.files(), store.tier, now_ms, importing) else { return Ok(false) };
-        let Some(FileName { segment, day, .. }) = names.first() else { return Ok(false) };
+    fn merge_one(
+        &self,
+        store: &FileStore,
+        now_ms: i64,
+        importing: &SegmentDays,
+    ) -> io::Result<bool> {
+        let Some(names) = files_to_merge(&store.files(), store.tier, now_ms, importing) else {
+            return Ok(false);
+        };
+        let Some(FileName { segment, day, .. }) = names.first() else {
+            return Ok(false);
+        };
         let mut files = vec![];
         for name in &names {
             files.extend(store.read(name)?.map(|file| (name, file)));
@@ -133,47 +210,78 @@ impl Compactor {
             Ok(bytes) => store.put(segment, *day, &bytes, &names)?,
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 // Read each file on its own to find the corrupt ones.
-                let corrupt: Vec<_> =
-                    files.iter().filter_map(|(name, file)| Some((name, merge(segment, [file.as_ref()]).err()?))).collect();
+                let corrupt: Vec<_> = files
+                    .iter()
+                    .filter_map(|(name, file)| Some((name, merge(segment, [file.as_ref()]).err()?)))
+                    .collect();
                 if corrupt.is_empty() {
                     return Err(error);
                 }
-                corrupt.into_iter().for_each(|(name, error)| store.quarantine(name, &error));
+                corrupt
+                    .into_iter()
+                    .for_each(|(name, error)| store.quarantine(name, &error));
             }
             Err(error) => return Err(error),
         }
         Ok(true)
     }
 
-    /// Builds the hourly rollups of one sample file whose day is closed. Returns `false` if there is no such file.
+    /// Builds the hourly rollups of one sample file whose day is closed. Returns `false` if there
+    /// is no such file.
     fn roll_up_one(&self, now_ms: i64, importing: &SegmentDays) -> io::Result<bool> {
-        let is_complete = |name: &FileName| is_day_closed(name.day, now_ms) && !importing.contains(&(name.segment.clone(), name.day));
+        let is_complete = |name: &FileName| {
+            is_day_closed(name.day, now_ms)
+                && !importing.contains(&(name.segment.clone(), name.day))
+        };
         let is_due = |name: &FileName| is_complete(name) && !self.rolled_up.lock().contains(name);
-        let Some(name) = self.samples.files().into_keys().find(is_due) else { return Ok(false) };
+        let Some(name) = self.samples.files().into_keys().find(is_due) else {
+            return Ok(false);
+        };
         let mut already_rolled_up = ChunkEnds::new();
         let period = Tier::Hours.period_start(name.day);
-        let hours = self.recorder.stored_files(Tier::Hours, period..period + 1)?;
+        let hours = self
+            .recorder
+            .stored_files(Tier::Hours, period..period + 1)?;
         hours
             .iter()
             .filter(|hours| hours.name.segment == name.segment)
             .for_each(|hours| merge_longest(&mut already_rolled_up, &hours.chunks));
-        let samples = self.recorder.stored_files(Tier::Samples, name.day..name.day + 1)?;
-        if let Some(samples) = samples.iter().find(|samples| samples.name == name && has_new_records(samples, &already_rolled_up))
+        let samples = self
+            .recorder
+            .stored_files(Tier::Samples, name.day..name.day + 1)?;
+        if let Some(samples) = samples
+            .iter()
+            .find(|samples| samples.name == name && has_new_records(samples, &already_rolled_up))
             && let Some(file) = self.samples.read(&name)?
         {
             let rollups = build_hourly_rollups(&name.segment, &file)?;
-            let shares_chunks =
-                |hours: &&StoredFile| hours.name.segment == name.segment && hours.chunks.keys().any(|key| samples.chunks.contains_key(key));
-            let outdated: Vec<FileName> = hours.iter().filter(shares_chunks).map(|hours| hours.name.clone()).collect();
+            let shares_chunks = |hours: &&StoredFile| {
+                hours.name.segment == name.segment
+                    && hours
+                        .chunks
+                        .keys()
+                        .any(|key| samples.chunks.contains_key(key))
+            };
+            let outdated: Vec<FileName> = hours
+                .iter()
+                .filter(shares_chunks)
+                .map(|hours| hours.name.clone())
+                .collect();
             self.store_rollups(&name, rollups, &outdated)?;
         }
         self.rolled_up.lock().insert(name);
         Ok(true)
     }
 
-    /// Stores the hourly rollups of a day. `outdated` lists files with earlier rollups of the same chunks, from before more records
-    /// arrived. They are merged with the new rollups, which take precedence.
-    fn store_rollups(&self, day: &FileName, rollups: Vec<u8>, outdated: &[FileName]) -> io::Result<()> {
+    /// Stores the hourly rollups of a day. `outdated` lists files with earlier rollups of the same
+    /// chunks, from before more records arrived. They are merged with the new rollups, which take
+    /// precedence.
+    fn store_rollups(
+        &self,
+        day: &FileName,
+        rollups: Vec<u8>,
+        outdated: &[FileName],
+    ) -> io::Result<()> {
         if outdated.is_empty() {
             return self.hours.put(&day.segment, day.day, &rollups, &[]);
         }
@@ -181,7 +289,12 @@ impl Compactor {
         for name in outdated {
             files.extend(self.hours.read(name)?);
         }
-        self.hours.put(&day.segment, day.day, &merge(&day.segment, files.iter().map(Arc::as_ref))?, outdated)
+        self.hours.put(
+            &day.segment,
+            day.day,
+            &merge(&day.segment, files.iter().map(Arc::as_ref))?,
+            outdated,
+        )
     }
 }
 

@@ -8,10 +8,15 @@ use labkeeper_history::query::QueryContext;
 const DAY: u64 = 86_400;
 
 fn names(disk: &SimulatedDisk) -> Vec<String> {
-    disk.names().expect("a list").into_iter().filter(|name| name.ends_with("parquet")).collect()
+    disk.names()
+        .expect("a list")
+        .into_iter()
+        .filter(|name| name.ends_with("parquet"))
+        .collect()
 }
 
-/// Records two consecutive owners on one day, and a third on the next day. The last chunk is not finished.
+/// Records two consecutive owners on one day, and a third on the next day. The last chunk is not
+/// finished.
 fn three_owners(node: &mut TestNode) {
     for (epoch, from) in [(7, 0), (8, 40), (9, DAY)] {
         let recording = node.record(epoch, from);
@@ -28,28 +33,79 @@ fn finished_chunks_are_flushed_and_queried_from_files() {
     three_owners(&mut node);
     let expected = node.history();
     node.compact(&disk, DAY + 20).expect("disk space");
-    assert_eq!(names(&disk), ["cryo.1970-01-01.1.parquet", "cryo.1970-01-01.2.parquet"]);
+    assert_eq!(
+        names(&disk),
+        ["cryo.1970-01-01.1.parquet", "cryo.1970-01-01.2.parquet"]
+    );
     assert_eq!(node.history(), expected);
     // Evict all but the newest chunk. The journal is then needed only for that chunk.
     node.recorder.head.write().evict(0);
-    assert_eq!(node.recorder.head.read().chunks("cryo").map(|chunks| chunks.len()), Some(1));
+    assert_eq!(
+        node.recorder
+            .head
+            .read()
+            .chunks("cryo")
+            .map(|chunks| chunks.len()),
+        Some(1)
+    );
     assert_eq!(node.history(), expected);
     node.compact(&disk, DAY + 4_000).expect("disk space");
-    assert_eq!(names(&disk), ["cryo.1970-01-01.3.parquet"], "the files of a closed day are merged");
+    assert_eq!(
+        names(&disk),
+        ["cryo.1970-01-01.3.parquet"],
+        "the files of a closed day are merged"
+    );
     assert_eq!(node.history(), expected);
-    let context = QueryContext { now_ms: i64::MAX, ..QueryContext::default() };
+    let context = QueryContext {
+        now_ms: i64::MAX,
+        ..QueryContext::default()
+    };
     let day_ms = at(DAY).1.as_millis();
     let result = node
         .recorder
-        .query(&level(), day_ms - 1_000, day_ms, &context, QueryOptions { rows_max: 9, interval_ms: 0 })
+        .query(
+            &level(),
+            day_ms - 1_000,
+            day_ms,
+            &context,
+            QueryOptions {
+                rows_max: 9,
+                interval_ms: 0,
+            },
+        )
         .expect("within the row limit");
     assert_eq!(result.runs, [], "the segment had no owner at that time");
     let result = node
         .recorder
-        .query(&level(), 41_500, 42_500, &context, QueryOptions { rows_max: 9, interval_ms: 0 })
+        .query(
+            &level(),
+            41_500,
+            42_500,
+            &context,
+            QueryOptions {
+                rows_max: 9,
+                interval_ms: 0,
+            },
+        )
         .expect("within the row limit");
-    assert_eq!(result.runs[0].rows.value, [41.0, 42.0], "the value in effect at the start is included");
-    assert_eq!(node.recorder.query(&level(), 0, day_ms, &context, QueryOptions { rows_max: 5, interval_ms: 0 }), Err(crate::TooManyRows));
+    assert_eq!(
+        result.runs[0].rows.value,
+        [41.0, 42.0],
+        "the value in effect at the start is included"
+    );
+    assert_eq!(
+        node.recorder.query(
+            &level(),
+            0,
+            day_ms,
+            &context,
+            QueryOptions {
+                rows_max: 5,
+                interval_ms: 0
+            }
+        ),
+        Err(crate::TooManyRows)
+    );
     assert!(node.recorder.has_history(&level()));
 }
 
@@ -59,7 +115,8 @@ fn compaction_loses_and_duplicates_nothing_at_any_power_cut() {
         let mut node = TestNode::start(disk, 0)?;
         three_owners(&mut node);
         let expected = node.history();
-        // A new process starts a new journal file. The old one is removed once all of its records are in sample files.
+        // A new process starts a new journal file. The old one is removed once all of its records
+        // are in sample files.
         let mut node = TestNode::start(disk, DAY + 10)?;
         for second in [DAY + 30, DAY + 60] {
             node.compact(disk, second)?;
@@ -72,7 +129,13 @@ fn compaction_loses_and_duplicates_nothing_at_any_power_cut() {
     };
     let uninterrupted = SimulatedDisk::default();
     let expected = run(&uninterrupted).expect("no power cut");
-    assert!(uninterrupted.find("0000000000.lkj").expect("a disk").is_none(), "the first journal file was removed");
+    assert!(
+        uninterrupted
+            .find("0000000000.lkj")
+            .expect("a disk")
+            .is_none(),
+        "the first journal file was removed"
+    );
     let mut steps_before = 0;
     for step in 1..=uninterrupted.steps() {
         let disk = SimulatedDisk::cut_at(step);
@@ -87,19 +150,42 @@ fn compaction_loses_and_duplicates_nothing_at_any_power_cut() {
         }
         let disk = SimulatedDisk::cut_at(step);
         let _ = run(&disk);
-        for crash_mode in [CrashMode::Lost, CrashMode::Kept, CrashMode::Mixed(1), CrashMode::Mixed(2), CrashMode::Mixed(3)] {
+        for crash_mode in [
+            CrashMode::Lost,
+            CrashMode::Kept,
+            CrashMode::Mixed(1),
+            CrashMode::Mixed(2),
+            CrashMode::Mixed(3),
+        ] {
             let disk = disk.after_crash(crash_mode);
             let case = format!("step {step}, {crash_mode:?}");
             for round in 0..2 {
-                let node = TestNode::start(&disk, DAY + 4_000).unwrap_or_else(|error| panic!("{case}: {error}"));
-                node.compact(&disk, DAY + 4_000).unwrap_or_else(|error| panic!("{case}: {error}"));
+                let node = TestNode::start(&disk, DAY + 4_000)
+                    .unwrap_or_else(|error| panic!("{case}: {error}"));
+                node.compact(&disk, DAY + 4_000)
+                    .unwrap_or_else(|error| panic!("{case}: {error}"));
                 let actual = node.history().0;
-                assert_eq!(actual[..expected.0.len()], expected.0, "{case}, start {round}");
+                assert_eq!(
+                    actual[..expected.0.len()],
+                    expected.0,
+                    "{case}, start {round}"
+                );
             }
-            assert!(disk.names().expect("a list").iter().all(|name| !name.ends_with(".tmp")), "{case}: a temporary file remains");
+            assert!(
+                disk.names()
+                    .expect("a list")
+                    .iter()
+                    .all(|name| !name.ends_with(".tmp")),
+                "{case}: a temporary file remains"
+            );
         }
     }
-    assert!(uninterrupted.steps() - steps_before > 20, "{} steps of {}", uninterrupted.steps() - steps_before, uninterrupted.steps());
+    assert!(
+        uninterrupted.steps() - steps_before > 20,
+        "{} steps of {}",
+        uninterrupted.steps() - steps_before,
+        uninterrupted.steps()
+    );
 }
 
 #[test]
@@ -108,10 +194,18 @@ fn late_records_replace_the_file_of_their_chunk() {
     let mut owner = TestNode::start(&disk, 0).expect("disk space");
     let recording = owner.record(7, 0);
     record_seconds(&mut owner, &recording, 0..3);
-    let first_part = owner.recorder.records(&stream(7), 0, usize::MAX).expect("readable");
+    let first_part = owner
+        .recorder
+        .records(&stream(7), 0, usize::MAX)
+        .expect("readable");
     record_seconds(&mut owner, &recording, 3..6);
-    let rest = owner.recorder.records(&stream(7), 4, usize::MAX).expect("readable");
-    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    let rest = owner
+        .recorder
+        .records(&stream(7), 4, usize::MAX)
+        .expect("readable");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .expect("a runtime");
     let mut node = TestNode::start(&other, 0).expect("disk space");
     assert!(runtime.block_on(node.replicate(first_part)));
     let next = node.record(8, 40);
@@ -129,7 +223,8 @@ fn late_records_replace_the_file_of_their_chunk() {
 
 fn corrupt_footer(disk: &SimulatedDisk, name: &str) {
     let file = disk.open(name).expect("a file");
-    file.write(&[0xff; 8], file.size().expect("a size") - 8).expect("disk space");
+    file.write(&[0xff; 8], file.size().expect("a size") - 8)
+        .expect("disk space");
 }
 
 #[test]
@@ -141,16 +236,30 @@ fn corrupt_file_is_quarantined_and_other_data_is_returned() {
     node.recorder.head.write().evict(0);
     let name = names(&disk).remove(0);
     let file = disk.open(&name).expect("a file");
-    file.write(&[0xff; 64], file.size().expect("a size") / 4).expect("disk space");
+    file.write(&[0xff; 64], file.size().expect("a size") / 4)
+        .expect("disk space");
     let (rows, gaps) = node.history();
-    assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>()[..3], [40, 41, 42], "{gaps:?}");
-    assert!(disk.find(&format!("{name}.damaged")).expect("a disk").is_some());
+    assert_eq!(
+        rows.iter().map(|row| row.0).collect::<Vec<_>>()[..3],
+        [40, 41, 42],
+        "{gaps:?}"
+    );
+    assert!(
+        disk.find(&format!("{name}.damaged"))
+            .expect("a disk")
+            .is_some()
+    );
     // The corruption of the other file is detected at the next start.
     let other = names(&disk).remove(0);
     corrupt_footer(&disk, &other);
     let node = TestNode::start(&disk, DAY + 4_000).expect("disk space");
-    node.compact(&disk, DAY + 4_000).expect("a corrupt file does not block compaction");
-    assert!(disk.find(&format!("{other}.damaged")).expect("a disk").is_some());
+    node.compact(&disk, DAY + 4_000)
+        .expect("a corrupt file does not block compaction");
+    assert!(
+        disk.find(&format!("{other}.damaged"))
+            .expect("a disk")
+            .is_some()
+    );
 }
 
 #[test]
@@ -158,15 +267,32 @@ fn chunk_of_a_corrupt_file_is_flushed_again_from_memory() {
     let disk = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
     three_owners(&mut node);
-    let compactor =
-        Compactor::open(node.recorder.clone(), [Box::new(disk.clone()), Box::new(SimulatedDisk::default())]).expect("disk space");
-    let retention = Retention { period: Duration::from_secs(400 * DAY), bytes_max: u64::MAX };
-    let round = |second| compactor.round(at(second).1.as_millis(), retention, true).expect("disk space");
+    let compactor = Compactor::open(
+        node.recorder.clone(),
+        [Box::new(disk.clone()), Box::new(SimulatedDisk::default())],
+    )
+    .expect("disk space");
+    let retention = Retention {
+        period: Duration::from_secs(400 * DAY),
+        bytes_max: u64::MAX,
+    };
+    let round = |second| {
+        compactor
+            .round(at(second).1.as_millis(), retention, true)
+            .expect("disk space")
+    };
     round(DAY + 20);
     let before = names(&disk);
-    disk.open(&before[0]).expect("a file").write(&[0xff; 9], 50).expect("disk space");
-    let intact: Vec<bool> =
-        node.recorder.files().iter().map(|(tier, name)| node.recorder.verify_file(*tier, name).expect("readable")).collect();
+    disk.open(&before[0])
+        .expect("a file")
+        .write(&[0xff; 9], 50)
+        .expect("disk space");
+    let intact: Vec<bool> = node
+        .recorder
+        .files()
+        .iter()
+        .map(|(tier, name)| node.recorder.verify_file(*tier, name).expect("readable"))
+        .collect();
     assert_eq!(intact, [false, true]);
     round(DAY + 25);
     assert_eq!(names(&disk).len(), before.len());
@@ -179,21 +305,56 @@ fn hourly_rollups_remain_after_samples_expire() {
     let (disk, hours) = (SimulatedDisk::default(), SimulatedDisk::default());
     let mut node = TestNode::start(&disk, 0).expect("disk space");
     three_owners(&mut node);
-    node.compact_with_retention(&disk, &hours, DAY + 20, 1).expect("disk space");
+    node.compact_with_retention(&disk, &hours, DAY + 20, 1)
+        .expect("disk space");
     node.recorder.head.write().evict(0);
     assert_eq!(names(&hours), [""; 0], "the day is not closed yet");
     let expected = node.history();
-    node.compact_with_retention(&disk, &hours, DAY + 4_000, 1).expect("disk space");
-    assert_eq!((names(&disk).len(), names(&hours)), (1, vec!["cryo.1970-01-01.1.parquet".to_owned()]));
-    assert_eq!(node.history(), expected, "samples are returned while they exist");
-    let context = QueryContext { now_ms: i64::MAX, ..QueryContext::default() };
-    let day = || node.recorder.query(&level(), 0, at(DAY).1.as_millis(), &context, QueryOptions { interval_ms: 3_600_000, ..ALL });
-    assert_eq!(day().expect("within the row limit").runs[0].rows.rollups.len(), 1, "a query with an hourly interval reads rollups");
-    node.compact_with_retention(&disk, &hours, 2 * DAY + 5, 1).expect("disk space");
+    node.compact_with_retention(&disk, &hours, DAY + 4_000, 1)
+        .expect("disk space");
+    assert_eq!(
+        (names(&disk).len(), names(&hours)),
+        (1, vec!["cryo.1970-01-01.1.parquet".to_owned()])
+    );
+    assert_eq!(
+        node.history(),
+        expected,
+        "samples are returned while they exist"
+    );
+    let context = QueryContext {
+        now_ms: i64::MAX,
+        ..QueryContext::default()
+    };
+    let day = || {
+        node.recorder.query(
+            &level(),
+            0,
+            at(DAY).1.as_millis(),
+            &context,
+            QueryOptions {
+                interval_ms: 3_600_000,
+                ..ALL
+            },
+        )
+    };
+    assert_eq!(
+        day().expect("within the row limit").runs[0]
+            .rows
+            .rollups
+            .len(),
+        1,
+        "a query with an hourly interval reads rollups"
+    );
+    node.compact_with_retention(&disk, &hours, 2 * DAY + 5, 1)
+        .expect("disk space");
     assert_eq!(names(&disk).len(), 0);
     let (rows, gaps) = node.history();
     assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>()[..1], [0]);
-    assert_eq!((rows.len(), gaps), (4, expected.1), "one rollup, three newer samples and the same gaps");
+    assert_eq!(
+        (rows.len(), gaps),
+        (4, expected.1),
+        "one rollup, three newer samples and the same gaps"
+    );
 }
 
 #[test]
@@ -205,29 +366,64 @@ fn long_absent_node_fetches_evicted_data_as_files() {
     node.recorder.head.write().evict(0);
     let new_node = TestNode::start(&other, DAY).expect("disk space");
     new_node.compact(&other, DAY + 20).expect("disk space");
-    let peer_files = node.recorder.stored_files(Tier::Samples, 0..9).expect("readable");
-    for file in differing_files(peer_files, &day_digests(&new_node.recorder.stored_files(Tier::Samples, 0..9).expect("readable"))) {
-        assert!(new_node.recorder.needs_file(Tier::Samples, &file).expect("readable"));
+    let peer_files = node
+        .recorder
+        .stored_files(Tier::Samples, 0..9)
+        .expect("readable");
+    for file in differing_files(
+        peer_files,
+        &day_digests(
+            &new_node
+                .recorder
+                .stored_files(Tier::Samples, 0..9)
+                .expect("readable"),
+        ),
+    ) {
+        assert!(
+            new_node
+                .recorder
+                .needs_file(Tier::Samples, &file)
+                .expect("readable")
+        );
         let size = usize::try_from(file.bytes).expect("in range");
         let pieces: Vec<_> = (0..size)
             .step_by(700)
             .map(|offset| {
-                node.recorder.read_file_range(Tier::Samples, &file.name, offset as u64, 700).expect("readable").expect("the file exists")
+                node.recorder
+                    .read_file_range(Tier::Samples, &file.name, offset as u64, 700)
+                    .expect("readable")
+                    .expect("the file exists")
             })
             .collect();
         let FileName { segment, day, .. } = &file.name;
         let bytes = pieces.concat();
         assert!(
-            new_node.recorder.store_file(Tier::Samples, segment, *day, bytes[..size / 2].to_vec()).is_err(),
+            new_node
+                .recorder
+                .store_file(Tier::Samples, segment, *day, bytes[..size / 2].to_vec())
+                .is_err(),
             "a file truncated in transit is rejected"
         );
-        new_node.recorder.store_file(Tier::Samples, segment, *day, bytes).expect("disk space");
-        assert!(!new_node.recorder.needs_file(Tier::Samples, &file).expect("readable"));
+        new_node
+            .recorder
+            .store_file(Tier::Samples, segment, *day, bytes)
+            .expect("disk space");
+        assert!(
+            !new_node
+                .recorder
+                .needs_file(Tier::Samples, &file)
+                .expect("readable")
+        );
     }
     assert_eq!(new_node.history().0, node.history().0[..6]);
     let (local_files, peer_files) = (
-        new_node.recorder.stored_files(Tier::Samples, 0..9).expect("readable"),
-        node.recorder.stored_files(Tier::Samples, 0..9).expect("readable"),
+        new_node
+            .recorder
+            .stored_files(Tier::Samples, 0..9)
+            .expect("readable"),
+        node.recorder
+            .stored_files(Tier::Samples, 0..9)
+            .expect("readable"),
     );
     assert_eq!(differing_files(local_files, &day_digests(&peer_files)), []);
 }

@@ -18,12 +18,22 @@ impl Recorder {
     /// # Errors
     /// Returns an I/O error.
     pub fn stored_files(&self, tier: Tier, days: Range<i64>) -> io::Result<Vec<StoredFile>> {
-        let Some(store) = self.store(tier) else { return Ok(vec![]) };
+        let Some(store) = self.store(tier) else {
+            return Ok(vec![]);
+        };
         let mut files = vec![];
-        for (name, bytes) in store.files().into_iter().filter(|(name, _)| days.contains(&name.day)) {
+        for (name, bytes) in store
+            .files()
+            .into_iter()
+            .filter(|(name, _)| days.contains(&name.day))
+        {
             if let Some(spans) = store.spans(&name)? {
                 let chunks = spans.iter().map(|span| (span.key(), span.next)).collect();
-                files.push(StoredFile { name, bytes, chunks });
+                files.push(StoredFile {
+                    name,
+                    bytes,
+                    chunks,
+                });
             }
         }
         Ok(files)
@@ -32,7 +42,12 @@ impl Recorder {
     /// Returns the newest day before `day` that has files.
     #[must_use]
     pub fn day_before(&self, tier: Tier, day: i64) -> Option<i64> {
-        self.store(tier)?.files().keys().map(|name| name.day).filter(|other| *other < day).max()
+        self.store(tier)?
+            .files()
+            .keys()
+            .map(|name| name.day)
+            .filter(|other| *other < day)
+            .max()
     }
 
     /// Returns the oldest day with data of a segment, or `i64::MAX` if there is none.
@@ -40,18 +55,31 @@ impl Recorder {
     pub fn first_day(&self, segment: &str) -> i64 {
         let storage_names = [segment.to_owned(), import_segment(segment)];
         let head = self.head.read();
-        let in_memory = storage_names.iter().filter_map(|name| head.chunks(name)?.values().map(|chunk| day_of(chunk.span.from_ms)).min());
-        let in_files = [Tier::Samples, Tier::Hours].into_iter().filter_map(|tier| self.store(tier)).filter_map(|store| {
-            let files = store.files();
-            files.keys().filter(|name| storage_names.contains(&name.segment)).map(|name| name.day).min()
+        let in_memory = storage_names.iter().filter_map(|name| {
+            head.chunks(name)?
+                .values()
+                .map(|chunk| day_of(chunk.span.from_ms))
+                .min()
         });
+        let in_files = [Tier::Samples, Tier::Hours]
+            .into_iter()
+            .filter_map(|tier| self.store(tier))
+            .filter_map(|store| {
+                let files = store.files();
+                files
+                    .keys()
+                    .filter(|name| storage_names.contains(&name.segment))
+                    .map(|name| name.day)
+                    .min()
+            });
         in_files.chain(in_memory).min().unwrap_or(i64::MAX)
     }
 
     /// Returns the oldest day that this node retains, or `None` if the history is not open yet.
     #[must_use]
     pub fn oldest_day(&self, tier: Tier) -> Option<i64> {
-        self.store(tier).map(|store| store.oldest_day.load(Ordering::Relaxed))
+        self.store(tier)
+            .map(|store| store.oldest_day.load(Ordering::Relaxed))
     }
 
     /// Returns whether another node's file has records that this node lacks.
@@ -62,28 +90,58 @@ impl Recorder {
         let FileName { segment, day, .. } = &file.name;
         let mut local = ChunkEnds::new();
         // Local samples count too, because this node builds their hourly rollups itself.
-        let local_files = [self.stored_files(tier, *day..*day + 1)?, self.stored_files(Tier::Samples, tier.period(*day))?].concat();
-        local_files.iter().filter(|stored| stored.name.segment == *segment).for_each(|stored| merge_longest(&mut local, &stored.chunks));
-        let in_memory = self.head.read().chunks(segment).into_iter().flatten().map(|(key, chunk)| (*key, chunk.span.next)).collect();
+        let local_files = [
+            self.stored_files(tier, *day..*day + 1)?,
+            self.stored_files(Tier::Samples, tier.period(*day))?,
+        ]
+        .concat();
+        local_files
+            .iter()
+            .filter(|stored| stored.name.segment == *segment)
+            .for_each(|stored| merge_longest(&mut local, &stored.chunks));
+        let in_memory = self
+            .head
+            .read()
+            .chunks(segment)
+            .into_iter()
+            .flatten()
+            .map(|(key, chunk)| (*key, chunk.span.next))
+            .collect();
         merge_longest(&mut local, &in_memory);
         Ok(has_new_records(file, &local))
     }
 
-    /// Reads up to `bytes_max` bytes of a file at `offset`. Returns `None` if the file has been removed.
+    /// Reads up to `bytes_max` bytes of a file at `offset`. Returns `None` if the file has been
+    /// removed.
     ///
     /// # Errors
     /// Returns an I/O error.
-    pub fn read_file_range(&self, tier: Tier, name: &FileName, offset: u64, bytes_max: usize) -> io::Result<Option<Bytes>> {
-        self.store(tier).map_or(Ok(None), |store| store.read_range(name, offset, bytes_max))
+    pub fn read_file_range(
+        &self,
+        tier: Tier,
+        name: &FileName,
+        offset: u64,
+        bytes_max: usize,
+    ) -> io::Result<Option<Bytes>> {
+        self.store(tier)
+            .map_or(Ok(None), |store| store.read_range(name, offset, bytes_max))
     }
 
     /// Verifies and stores a file from another node.
     ///
     /// # Errors
     /// Returns an I/O error, or `InvalidData` if the file is corrupt.
-    pub fn store_file(&self, tier: Tier, segment: &str, day: i64, bytes: Vec<u8>) -> io::Result<()> {
+    pub fn store_file(
+        &self,
+        tier: Tier,
+        segment: &str,
+        day: i64,
+        bytes: Vec<u8>,
+    ) -> io::Result<()> {
         let bytes = Bytes::from(bytes);
-        let Some(store) = self.store(tier) else { return Err(io::Error::other("the history is not open yet")) };
+        let Some(store) = self.store(tier) else {
+            return Err(io::Error::other("the history is not open yet"));
+        };
         // Reject a file that was corrupted in transit.
         HistoryFile::from_bytes(bytes.clone())?.verify()?;
         store.put(segment, day, &bytes, &[])?;
@@ -97,7 +155,8 @@ impl Recorder {
         self.missing.wait().await;
     }
 
-    /// Reports the result of a file comparison. `is_complete` means that every node was reached and none has data that this node lacks.
+    /// Reports the result of a file comparison. `is_complete` means that every node was reached and
+    /// none has data that this node lacks.
     pub fn set_complete(&self, is_complete: bool) {
         if self.missing.finish_comparison(is_complete) {
             self.head.write().peers_checked(is_complete);
@@ -111,17 +170,30 @@ impl Recorder {
         self.missing.is_complete()
     }
 
-    /// Removes the redundant files of a day, and marks the chunks in the remaining files as flushed.
-    pub(crate) fn reconcile_day(&self, store: &FileStore, segment: &str, day: i64) -> io::Result<()> {
+    /// Removes the redundant files of a day, and marks the chunks in the remaining files as
+    /// flushed.
+    pub(crate) fn reconcile_day(
+        &self,
+        store: &FileStore,
+        segment: &str,
+        day: i64,
+    ) -> io::Result<()> {
         let spans = store.remove_redundant(segment, day)?;
         if store.tier == Tier::Samples {
             let mut head = self.head.write();
-            spans.iter().for_each(|span| head.mark_flushed(segment, span));
+            spans
+                .iter()
+                .for_each(|span| head.mark_flushed(segment, span));
         }
         Ok(())
     }
 
     pub(crate) fn store(&self, tier: Tier) -> Option<Arc<FileStore>> {
-        self.stores.read().as_ref()?.iter().find(|store| store.tier == tier).cloned()
+        self.stores
+            .read()
+            .as_ref()?
+            .iter()
+            .find(|store| store.tier == tier)
+            .cloned()
     }
 }

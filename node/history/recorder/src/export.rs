@@ -14,8 +14,9 @@ const ROWS_MAX: usize = 4_000_000;
 const TAG_ROWS_MAX: usize = 10_000_000;
 
 impl Recorder {
-    /// Exports tags of one segment, which must be sorted by name. Returns the file, or `None` if it would have no rows, the number of
-    /// tags that it covers, and whether this node lacks records of the range.
+    /// Exports tags of one segment, which must be sorted by name. Returns the file, or `None` if it
+    /// would have no rows, the number of tags that it covers, and whether this node lacks records
+    /// of the range.
     /// With `with_value_before`, it includes the last value before the range.
     ///
     /// # Errors
@@ -27,19 +28,39 @@ impl Recorder {
         with_value_before: bool,
         context: &QueryContext,
     ) -> io::Result<(Option<Vec<u8>>, usize, bool)> {
-        let segment = tags.first().map(|tag| tag.series.tag.segment()).unwrap_or_default();
-        // An import treats the file's whole period as recorded, so that period must not extend into the future.
+        let segment = tags
+            .first()
+            .map(|tag| tag.series.tag.segment())
+            .unwrap_or_default();
+        // An import treats the file's whole period as recorded, so that period must not extend into
+        // the future.
         let mut file = ExportWriter::new(segment, from_ms, to_ms.min(context.now_ms))?;
         let (mut tag_count, mut lacks_records) = (0, false);
         for tag in tags {
             let series = &tag.series;
-            let options = QueryOptions { rows_max: TAG_ROWS_MAX, interval_ms: 0 };
-            let results = self.query_with_former_names(std::slice::from_ref(tag), (from_ms, to_ms), context, options, |_, result| result);
-            let too_many_rows =
-                |TooManyRows| io::Error::new(io::ErrorKind::FileTooLarge, format!("{series} has more than {TAG_ROWS_MAX} samples a day"));
+            let options = QueryOptions {
+                rows_max: TAG_ROWS_MAX,
+                interval_ms: 0,
+            };
+            let results = self.query_with_former_names(
+                std::slice::from_ref(tag),
+                (from_ms, to_ms),
+                context,
+                options,
+                |_, result| result,
+            );
+            let too_many_rows = |TooManyRows| {
+                io::Error::new(
+                    io::ErrorKind::FileTooLarge,
+                    format!("{series} has more than {TAG_ROWS_MAX} samples a day"),
+                )
+            };
             let since_ms = if with_value_before { i64::MIN } else { from_ms };
             for result in results.map_err(too_many_rows)? {
-                lacks_records |= result.gaps.iter().any(|gap| gap.reason == GapReason::NotHere);
+                lacks_records |= result
+                    .gaps
+                    .iter()
+                    .any(|gap| gap.reason == GapReason::NotHere);
                 file.add(&series.name(), result, since_ms)?;
             }
             tag_count += 1;
@@ -48,6 +69,10 @@ impl Recorder {
             }
         }
         let is_empty = file.rows() == 0;
-        Ok((if is_empty { None } else { Some(file.finish()?) }, tag_count, lacks_records))
+        Ok((
+            if is_empty { None } else { Some(file.finish()?) },
+            tag_count,
+            lacks_records,
+        ))
     }
 }

@@ -1,7 +1,9 @@
-//! Stores the history files of one tier on disk, and lets readers use them while they are being replaced.
+//! Stores the history files of one tier on disk, and lets readers use them while they are being
+//! replaced.
 //!
-//! A file appears atomically: it is written under a temporary name, synced and renamed. The inputs of a merge are removed afterwards, so a
-//! power cut may leave both. A chunk that is in several files is read only once.
+//! A file appears atomically: it is written under a temporary name, synced and renamed. The inputs
+//! of a merge are removed afterwards, so a power cut may leave both. A chunk that is in several
+//! files is read only once.
 
 use crate::missing::MissingData;
 use bytes::Bytes;
@@ -17,13 +19,13 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// A large file is written in blocks, with a sync and a pause after each, which limits the write rate to 16 MiB/s. The Raft log is on the
-/// same disk, and leases depend on its syncs being fast. These syncs took half a second during an unthrottled write, and 3 ms with this
-/// throttle.
+/// A large file is written in blocks, with a sync and a pause after each, which limits the write
+/// rate to 16 MiB/s. The Raft log is on the same disk, and leases depend on its syncs being fast.
+/// These syncs took half a second during an unthrottled write, and 3 ms with this throttle.
 const WRITE_BLOCK_BYTES: usize = 1024 * 1024;
 const WRITE_BLOCK_PAUSE: Duration = Duration::from_millis(60);
-/// The number of files that are cached open. A query for a hundred tags would otherwise read the same footers a hundred times, and a footer
-/// with a thousand tags takes milliseconds.
+/// The number of files that are cached open. A query for a hundred tags would otherwise read the
+/// same footers a hundred times, and a footer with a thousand tags takes milliseconds.
 const OPEN_MAX: usize = 16;
 /// Suffix of a file that is being written.
 const TEMP_SUFFIX: &str = ".tmp";
@@ -55,12 +57,17 @@ impl FileStore {
     ///
     /// # Errors
     /// Returns an I/O error.
-    pub(crate) fn open(tier: Tier, folder: Box<dyn Folder>, missing: Arc<MissingData>) -> io::Result<Self> {
+    pub(crate) fn open(
+        tier: Tier,
+        folder: Box<dyn Folder>,
+        missing: Arc<MissingData>,
+    ) -> io::Result<Self> {
         let mut files = Files::new();
         for name in folder.names()? {
             if name.ends_with(TEMP_SUFFIX) {
                 folder.remove(&name)?;
-            } else if let (Some(parsed), Some(file)) = (FileName::parse(&name), folder.find(&name)?) {
+            } else if let (Some(parsed), Some(file)) = (FileName::parse(&name), folder.find(&name)?)
+            {
                 files.insert(parsed, file.size()?);
             }
         }
@@ -82,19 +89,35 @@ impl FileStore {
         self.files.read().clone()
     }
 
-    /// Returns the files of a segment that cover these days. The result includes the latest earlier files, because a value from them may
-    /// still be in effect.
-    pub(crate) fn files_for_days(&self, segment: &str, from_day: i64, to_day: i64) -> Vec<FileName> {
+    /// Returns the files of a segment that cover these days. The result includes the latest earlier
+    /// files, because a value from them may still be in effect.
+    pub(crate) fn files_for_days(
+        &self,
+        segment: &str,
+        from_day: i64,
+        to_day: i64,
+    ) -> Vec<FileName> {
         let files = self.files.read();
-        let name = |day| FileName { segment: segment.to_owned(), day, number: 0 };
-        let before = files.range(name(i64::MIN)..name(self.tier.period_start(from_day))).next_back().map(|(name, _)| name.day);
+        let name = |day| FileName {
+            segment: segment.to_owned(),
+            day,
+            number: 0,
+        };
+        let before = files
+            .range(name(i64::MIN)..name(self.tier.period_start(from_day)))
+            .next_back()
+            .map(|(name, _)| name.day);
         files
-            .range(name(before.unwrap_or(self.tier.period_start(from_day)))..name(to_day.saturating_add(1)))
+            .range(
+                name(before.unwrap_or(self.tier.period_start(from_day)))
+                    ..name(to_day.saturating_add(1)),
+            )
             .map(|(name, _)| name.clone())
             .collect()
     }
 
-    /// Opens a file. Returns `None` if it has been merged into another file, has expired, or is corrupt.
+    /// Opens a file. Returns `None` if it has been merged into another file, has expired, or is
+    /// corrupt.
     ///
     /// # Errors
     /// Returns an I/O error.
@@ -122,7 +145,12 @@ impl FileStore {
                 open.truncate(OPEN_MAX);
                 Ok(Some(file))
             }
-            Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::NotFound) => {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::InvalidData | io::ErrorKind::NotFound
+                ) =>
+            {
                 self.quarantine(name, &error);
                 Ok(None)
             }
@@ -138,20 +166,43 @@ impl FileStore {
         if let Some(spans) = self.spans.lock().get(name) {
             return Ok(Some(spans.clone()));
         }
-        let Some(file) = self.read(name)? else { return Ok(None) };
-        let spans = Arc::new(file.footer().chunks.iter().map(|(_, span)| span.without_block_ends()).collect::<Vec<_>>());
+        let Some(file) = self.read(name)? else {
+            return Ok(None);
+        };
+        let spans = Arc::new(
+            file.footer()
+                .chunks
+                .iter()
+                .map(|(_, span)| span.without_block_ends())
+                .collect::<Vec<_>>(),
+        );
         self.spans.lock().insert(name.clone(), spans.clone());
         Ok(Some(spans))
     }
 
-    /// Reads up to `bytes_max` bytes of a file at `offset`. Returns `None` if the file has been removed.
+    /// Reads up to `bytes_max` bytes of a file at `offset`. Returns `None` if the file has been
+    /// removed.
     ///
     /// # Errors
     /// Returns an I/O error.
-    pub(crate) fn read_range(&self, name: &FileName, offset: u64, bytes_max: usize) -> io::Result<Option<Bytes>> {
-        let Some(size) = self.files.read().get(name).copied() else { return Ok(None) };
-        let Some(file) = self.folder.find(&name.to_string())? else { return Ok(None) };
-        let mut bytes = vec![0; usize::try_from(size.saturating_sub(offset)).unwrap_or(usize::MAX).min(bytes_max)];
+    pub(crate) fn read_range(
+        &self,
+        name: &FileName,
+        offset: u64,
+        bytes_max: usize,
+    ) -> io::Result<Option<Bytes>> {
+        let Some(size) = self.files.read().get(name).copied() else {
+            return Ok(None);
+        };
+        let Some(file) = self.folder.find(&name.to_string())? else {
+            return Ok(None);
+        };
+        let mut bytes = vec![
+            0;
+            usize::try_from(size.saturating_sub(offset))
+                .unwrap_or(usize::MAX)
+                .min(bytes_max)
+        ];
         file.read(&mut bytes, offset)?;
         Ok(Some(bytes.into()))
     }
@@ -164,7 +215,10 @@ impl FileStore {
         self.open.lock().retain(|(other, _)| other != name);
         self.has_lost_file.store(true, Ordering::Relaxed);
         self.missing.report();
-        if let Err(error) = self.folder.rename(&name.to_string(), &format!("{name}{CORRUPT_SUFFIX}")) {
+        if let Err(error) = self
+            .folder
+            .rename(&name.to_string(), &format!("{name}{CORRUPT_SUFFIX}"))
+        {
             tracing::warn!(%error, "cannot rename {name}");
         }
     }
@@ -174,24 +228,48 @@ impl FileStore {
     /// # Errors
     /// Returns an I/O error.
     pub(crate) fn is_quarantined(&self, name: &FileName) -> io::Result<bool> {
-        Ok(self.folder.find(&format!("{name}{CORRUPT_SUFFIX}"))?.is_some())
+        Ok(self
+            .folder
+            .find(&format!("{name}{CORRUPT_SUFFIX}"))?
+            .is_some())
     }
 
     /// Stores a new file for `day`, and removes the `replaced` files.
     ///
     /// # Errors
     /// Returns an I/O error. If the new file could not be stored, the replaced files are unchanged.
-    pub(crate) fn put(&self, segment: &str, day: i64, bytes: &[u8], replaced: &[FileName]) -> io::Result<()> {
+    pub(crate) fn put(
+        &self,
+        segment: &str,
+        day: i64,
+        bytes: &[u8],
+        replaced: &[FileName],
+    ) -> io::Result<()> {
         let _writing = self.writing.lock();
-        let number = self.files.read().keys().map(|name| name.number).max().map_or(1, |newest| newest + 1);
-        let mut name = FileName { segment: segment.to_owned(), day: self.tier.period_start(day), number };
-        // Never reuse the name of a quarantined file. A reader that still has that file open would quarantine the new one in its place.
+        let number = self
+            .files
+            .read()
+            .keys()
+            .map(|name| name.number)
+            .max()
+            .map_or(1, |newest| newest + 1);
+        let mut name = FileName {
+            segment: segment.to_owned(),
+            day: self.tier.period_start(day),
+            number,
+        };
+        // Never reuse the name of a quarantined file. A reader that still has that file open would
+        // quarantine the new one in its place.
         while self.is_quarantined(&name)? {
             name.number += 1;
         }
         let temp_name = format!("{name}{TEMP_SUFFIX}");
-        if let Err(error) = self.write_throttled(&temp_name, bytes).and_then(|()| self.folder.rename(&temp_name, &name.to_string())) {
-            // Remove the partial file. It takes space and would be mistaken for the start of the next file with this name.
+        if let Err(error) = self
+            .write_throttled(&temp_name, bytes)
+            .and_then(|()| self.folder.rename(&temp_name, &name.to_string()))
+        {
+            // Remove the partial file. It takes space and would be mistaken for the start of the
+            // next file with this name.
             let _ = self.folder.remove(&temp_name);
             return Err(error);
         }
@@ -206,7 +284,10 @@ impl FileStore {
 
     fn write_throttled(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let file = self.folder.open(name)?;
-        for (block, offset) in bytes.chunks(WRITE_BLOCK_BYTES).zip((0_u64..).step_by(WRITE_BLOCK_BYTES)) {
+        for (block, offset) in bytes
+            .chunks(WRITE_BLOCK_BYTES)
+            .zip((0_u64..).step_by(WRITE_BLOCK_BYTES))
+        {
             if offset > 0 {
                 sleep(WRITE_BLOCK_PAUSE);
             }
@@ -228,21 +309,27 @@ impl FileStore {
     fn remove(&self, names: &[FileName]) -> io::Result<()> {
         self.spans.lock().retain(|name, _| !names.contains(name));
         self.open.lock().retain(|(name, _)| !names.contains(name));
-        names.iter().try_for_each(|name| match self.folder.remove(&name.to_string()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other,
-        })
+        names
+            .iter()
+            .try_for_each(|name| match self.folder.remove(&name.to_string()) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                other => other,
+            })
     }
 
-    /// Deletes the files of a day whose chunks are all in other files. Returns the chunks of the remaining files.
+    /// Deletes the files of a day whose chunks are all in other files. Returns the chunks of the
+    /// remaining files.
     ///
     /// # Errors
     /// Returns an I/O error.
     pub(crate) fn remove_redundant(&self, segment: &str, day: i64) -> io::Result<Vec<ChunkSpan>> {
         let mut files = vec![];
         // Copy the names first, because reading a corrupt file changes the file list.
-        let names: Vec<FileName> =
-            self.files().into_keys().filter(|name| name.segment == segment && name.day == self.tier.period_start(day)).collect();
+        let names: Vec<FileName> = self
+            .files()
+            .into_keys()
+            .filter(|name| name.segment == segment && name.day == self.tier.period_start(day))
+            .collect();
         for name in names {
             if let Some(spans) = self.spans(&name)? {
                 files.push((name, spans));
@@ -250,10 +337,19 @@ impl FileStore {
         }
         // Among equal copies, the file with the most chunks wins.
         files.sort_by_key(|(_, spans)| std::cmp::Reverse(spans.len()));
-        let selected = select_copies(&files.iter().map(|(_, spans)| spans.iter().collect()).collect::<Vec<_>>());
+        let selected = select_copies(
+            &files
+                .iter()
+                .map(|(_, spans)| spans.iter().collect())
+                .collect::<Vec<_>>(),
+        );
         let (mut retained, mut redundant) = (vec![], vec![]);
         for ((name, spans), selected) in files.into_iter().zip(selected) {
-            if selected.contains(&true) { retained.extend(spans.iter().cloned()) } else { redundant.push(name) }
+            if selected.contains(&true) {
+                retained.extend(spans.iter().cloned())
+            } else {
+                redundant.push(name)
+            }
         }
         self.delete(&redundant)?;
         Ok(retained)
@@ -267,13 +363,24 @@ mod tests {
 
     #[test]
     fn quarantined_file_leaves_the_cache_and_its_name_is_not_reused() {
-        let store = FileStore::open(Tier::Samples, Box::new(SimulatedDisk::default()), Arc::default()).expect("an empty folder");
-        let name = |number| FileName { segment: "cryo".to_owned(), day: 0, number };
+        let store = FileStore::open(
+            Tier::Samples,
+            Box::new(SimulatedDisk::default()),
+            Arc::default(),
+        )
+        .expect("an empty folder");
+        let name = |number| FileName {
+            segment: "cryo".to_owned(),
+            day: 0,
+            number,
+        };
         store.put("cryo", 0, b"corrupt", &[]).expect("disk space");
         store.spans.lock().insert(name(1), Arc::default());
         store.quarantine(&name(1), &io::ErrorKind::InvalidData.into());
         assert!(store.spans(&name(1)).expect("no I/O error").is_none());
-        store.put("cryo", 0, b"replacement", &[]).expect("disk space");
+        store
+            .put("cryo", 0, b"replacement", &[])
+            .expect("disk space");
         assert_eq!(store.files().into_keys().collect::<Vec<_>>(), [name(2)]);
     }
 }

@@ -18,14 +18,33 @@ use std::time::Duration;
 
 const SECOND: u64 = 1_000_000_000;
 /// Query options that return every sample.
-pub(crate) const ALL: QueryOptions = QueryOptions { rows_max: usize::MAX, interval_ms: 0 };
+pub(crate) const ALL: QueryOptions = QueryOptions {
+    rows_max: usize::MAX,
+    interval_ms: 0,
+};
 
 pub(crate) fn site() -> Arc<SiteSpec> {
     let name = |text: &str| Name::new(text).expect("a name");
     let mut site = SiteSpec::default();
-    let mut device = DeviceSpec { segment: name("cryo"), ..Default::default() };
-    device.tags.insert(name("level"), TagSpec { unit: "mm".into(), ..Default::default() });
-    device.tags.insert(name("supply"), TagSpec { unit: "K".into(), access: Access::ReadWrite, ..Default::default() });
+    let mut device = DeviceSpec {
+        segment: name("cryo"),
+        ..Default::default()
+    };
+    device.tags.insert(
+        name("level"),
+        TagSpec {
+            unit: "mm".into(),
+            ..Default::default()
+        },
+    );
+    device.tags.insert(
+        name("supply"),
+        TagSpec {
+            unit: "K".into(),
+            access: Access::ReadWrite,
+            ..Default::default()
+        },
+    );
     site.devices.insert(name("bank"), device);
     Arc::new(site)
 }
@@ -35,13 +54,19 @@ pub(crate) fn level() -> Series {
 }
 
 pub(crate) fn stream(epoch: u64) -> StreamId {
-    StreamId { segment: "cryo".into(), epoch: Epoch(epoch) }
+    StreamId {
+        segment: "cryo".into(),
+        epoch: Epoch(epoch),
+    }
 }
 
 /// Returns the boot clock and the wall clock at `second`.
 pub(crate) fn at(second: u64) -> (Moment, Timestamp) {
     let since = i64::try_from(second).expect("in range");
-    (Moment((100 + second) * SECOND), Timestamp::from_millis(since * 1_000))
+    (
+        Moment((100 + second) * SECOND),
+        Timestamp::from_millis(since * 1_000),
+    )
 }
 
 /// The recorder and writer of one node process.
@@ -59,7 +84,13 @@ impl TestNode {
     }
 
     pub(crate) fn record(&self, epoch: u64, second: u64) -> Recording {
-        self.recorder.record(stream(epoch), "lab-a", "the owner stopped responding", &site(), at(second).0)
+        self.recorder.record(
+            stream(epoch),
+            "lab-a",
+            "the owner stopped responding",
+            &site(),
+            at(second).0,
+        )
     }
 
     pub(crate) fn round(&mut self, second: u64) {
@@ -79,9 +110,21 @@ impl TestNode {
         self.compact_with_retention(disk, &SimulatedDisk::default(), second, 400)
     }
 
-    pub(crate) fn compact_with_retention(&self, samples: &SimulatedDisk, hours: &SimulatedDisk, second: u64, days: u64) -> io::Result<()> {
-        let retention = Retention { period: Duration::from_secs(days * 86_400), bytes_max: u64::MAX };
-        let compactor = Compactor::open(self.recorder.clone(), [Box::new(samples.clone()), Box::new(hours.clone())])?;
+    pub(crate) fn compact_with_retention(
+        &self,
+        samples: &SimulatedDisk,
+        hours: &SimulatedDisk,
+        second: u64,
+        days: u64,
+    ) -> io::Result<()> {
+        let retention = Retention {
+            period: Duration::from_secs(days * 86_400),
+            bytes_max: u64::MAX,
+        };
+        let compactor = Compactor::open(
+            self.recorder.clone(),
+            [Box::new(samples.clone()), Box::new(hours.clone())],
+        )?;
         compactor.round(at(second).1.as_millis(), retention, true)
     }
 
@@ -91,28 +134,62 @@ impl TestNode {
     }
 
     pub(crate) fn history_of(&self, series: &Series) -> (Vec<(i64, f64)>, Vec<String>) {
-        let context = QueryContext { now_ms: 10_000_000_000, epoch: Epoch(99), owner: "lab-b".into(), ..QueryContext::default() };
-        let result = self.recorder.query(series, 0, i64::MAX, &context, ALL).expect("within the row limit");
-        let rows = result.runs.into_iter().flat_map(|run| run.rows.time_ms.into_iter().zip(run.rows.value));
-        let gap = |gap: labkeeper_history::gap::Gap| format!("{} to {}: {gap}", gap.from_ms / 1_000, gap.to_ms / 1_000);
-        (rows.map(|(time, value)| (time / 1_000, value)).collect(), result.gaps.into_iter().map(gap).collect())
+        let context = QueryContext {
+            now_ms: 10_000_000_000,
+            epoch: Epoch(99),
+            owner: "lab-b".into(),
+            ..QueryContext::default()
+        };
+        let result = self
+            .recorder
+            .query(series, 0, i64::MAX, &context, ALL)
+            .expect("within the row limit");
+        let rows = result
+            .runs
+            .into_iter()
+            .flat_map(|run| run.rows.time_ms.into_iter().zip(run.rows.value));
+        let gap = |gap: labkeeper_history::gap::Gap| {
+            format!("{} to {}: {gap}", gap.from_ms / 1_000, gap.to_ms / 1_000)
+        };
+        (
+            rows.map(|(time, value)| (time / 1_000, value)).collect(),
+            result.gaps.into_iter().map(gap).collect(),
+        )
     }
 }
 
 pub(crate) fn offer(recording: &Recording, second: u64, value: f64) {
-    let sample = Sample { time: at(second).1, value: Some(Value::F64(value)), quality: Quality::Good };
-    recording.input(&level().tag).expect("a tag input").offer(&sample, at(second).0);
+    let sample = Sample {
+        time: at(second).1,
+        value: Some(Value::F64(value)),
+        quality: Quality::Good,
+    };
+    recording
+        .input(&level().tag)
+        .expect("a tag input")
+        .offer(&sample, at(second).0);
 }
 
 /// Offers a reading of a block that was taken at `second`.
 pub(crate) fn offer_from_block(recording: &Recording, second: u32) {
     let (moment, time) = at(second.into());
-    let sample = Sample { time, value: Some(Value::F64(second.into())), quality: Quality::Good };
-    recording.input(&level().tag).expect("a tag input").offer_from_block(&sample, moment);
+    let sample = Sample {
+        time,
+        value: Some(Value::F64(second.into())),
+        quality: Quality::Good,
+    };
+    recording
+        .input(&level().tag)
+        .expect("a tag input")
+        .offer_from_block(&sample, moment);
 }
 
 /// Offers one value per second, equal to that second, and runs a write round one second after each.
-pub(crate) fn record_seconds(node: &mut TestNode, recording: &Recording, seconds: std::ops::Range<u64>) {
+pub(crate) fn record_seconds(
+    node: &mut TestNode,
+    recording: &Recording,
+    seconds: std::ops::Range<u64>,
+) {
     for second in seconds {
         #[expect(clippy::cast_precision_loss, reason = "small")]
         offer(recording, second, second as f64);

@@ -16,25 +16,33 @@ use std::path::{Path, PathBuf};
 /// The format that this version writes and reads.
 const FORMAT: &str = "1";
 
-/// Opens the journal, samples and hours directories of a site. If the directory holds the history of another site, it is moved aside,
-/// because it may be the only copy.
+/// Opens the journal, samples and hours directories of a site. If the directory holds the history
+/// of another site, it is moved aside, because it may be the only copy.
 ///
 /// # Errors
-/// Returns an I/O error, or `Unsupported` if the directory has another format. Such a directory is left unchanged.
+/// Returns an I/O error, or `Unsupported` if the directory has another format. Such a directory is
+/// left unchanged.
 pub fn open(path: &Path, site: &str) -> io::Result<[Directory; 3]> {
     files::create_dir(path)?;
     let (format, expected) = (path.join("FORMAT"), format!("{FORMAT} {site}\n"));
     match std::fs::read_to_string(&format) {
         Ok(found) if found == expected => {}
-        // A damaged file system can leave the file empty or zeroed. It is then written again, like a missing one.
+        // A damaged file system can leave the file empty or zeroed. It is then written again, like
+        // a missing one.
         Ok(found) if found.chars().all(|c| c == '\0' || c.is_whitespace()) => {
             tracing::warn!(file = %format.display(), "the file is empty; assuming that the directory holds this site's history");
             files::write(&format, &[expected.as_bytes()])?;
         }
         Ok(found) => {
-            let (number, other) = found.trim().split_once(' ').unwrap_or((found.trim(), "unknown"));
+            let (number, other) = found
+                .trim()
+                .split_once(' ')
+                .unwrap_or((found.trim(), "unknown"));
             if number != FORMAT {
-                let message = format!("{} has format {number:?}, but this version reads only format {FORMAT}", path.display());
+                let message = format!(
+                    "{} has format {number:?}, but this version reads only format {FORMAT}",
+                    path.display()
+                );
                 return Err(io::Error::new(io::ErrorKind::Unsupported, message));
             }
             let moved_to = unused_sibling_path(path, other);
@@ -43,7 +51,9 @@ pub fn open(path: &Path, site: &str) -> io::Result<[Directory; 3]> {
             files::create_dir(path)?;
             files::write(&format, &[expected.as_bytes()])?;
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => files::write(&format, &[expected.as_bytes()])?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            files::write(&format, &[expected.as_bytes()])?
+        }
         Err(error) => return Err(error),
     }
     let folder = |name: &str| Directory::open(path.join(name));
@@ -52,9 +62,21 @@ pub fn open(path: &Path, site: &str) -> io::Result<[Directory; 3]> {
 
 /// Returns an unused path next to `path` for the history of `site`.
 fn unused_sibling_path(path: &Path, site: &str) -> PathBuf {
-    let site: String = site.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
-    let named = |n: u32| path.with_file_name(if n == 0 { format!("history-of-{site}") } else { format!("history-of-{site}-{n}") });
-    (0..).map(named).find(|path| !path.exists()).unwrap_or_else(|| named(0))
+    let site: String = site
+        .chars()
+        .filter(|c| c.is_ascii_alphanumeric() || *c == '-')
+        .collect();
+    let named = |n: u32| {
+        path.with_file_name(if n == 0 {
+            format!("history-of-{site}")
+        } else {
+            format!("history-of-{site}-{n}")
+        })
+    };
+    (0..)
+        .map(named)
+        .find(|path| !path.exists())
+        .unwrap_or_else(|| named(0))
 }
 
 #[cfg(test)]
@@ -67,24 +89,65 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("history");
         let journal = |site| open(&path, site).map(|[journal, ..]| journal);
-        journal("site-a").expect("a new one").open("0000000000.lkj").expect("a file").write(b"x", 0).expect("disk space");
-        assert_eq!(journal("site-a").expect("the same").names().expect("a list").len(), 1);
-        assert_eq!(journal("site-b").expect("a new one").names().expect("a list").len(), 0);
-        assert!(dir.path().join("history-of-site-a/journal/0000000000.lkj").exists(), "the other site's history is preserved");
+        journal("site-a")
+            .expect("a new one")
+            .open("0000000000.lkj")
+            .expect("a file")
+            .write(b"x", 0)
+            .expect("disk space");
+        assert_eq!(
+            journal("site-a")
+                .expect("the same")
+                .names()
+                .expect("a list")
+                .len(),
+            1
+        );
+        assert_eq!(
+            journal("site-b")
+                .expect("a new one")
+                .names()
+                .expect("a list")
+                .len(),
+            0
+        );
+        assert!(
+            dir.path()
+                .join("history-of-site-a/journal/0000000000.lkj")
+                .exists(),
+            "the other site's history is preserved"
+        );
         std::fs::write(path.join("FORMAT"), "2 site-b\n").expect("disk space");
-        assert_eq!(open(&path, "site-b").err().map(|error| error.kind()), Some(io::ErrorKind::Unsupported));
-        assert_eq!(std::fs::read_to_string(path.join("FORMAT")).expect("a file"), "2 site-b\n");
+        assert_eq!(
+            open(&path, "site-b").err().map(|error| error.kind()),
+            Some(io::ErrorKind::Unsupported)
+        );
+        assert_eq!(
+            std::fs::read_to_string(path.join("FORMAT")).expect("a file"),
+            "2 site-b\n"
+        );
     }
 
     #[test]
     fn empty_format_file_is_written_again_and_the_history_stays() {
         let dir = tempfile::tempdir().expect("a directory");
-        let journal = || open(dir.path(), "site-a").map(|[journal, ..]| journal).expect("the journal");
-        journal().open("0000000000.lkj").expect("a file").write(b"x", 0).expect("disk space");
+        let journal = || {
+            open(dir.path(), "site-a")
+                .map(|[journal, ..]| journal)
+                .expect("the journal")
+        };
+        journal()
+            .open("0000000000.lkj")
+            .expect("a file")
+            .write(b"x", 0)
+            .expect("disk space");
         for damaged in ["", "\0\0\0"] {
             std::fs::write(dir.path().join("FORMAT"), damaged).expect("disk space");
             assert_eq!(journal().names().expect("a list").len(), 1);
-            assert_eq!(std::fs::read_to_string(dir.path().join("FORMAT")).expect("a file"), "1 site-a\n");
+            assert_eq!(
+                std::fs::read_to_string(dir.path().join("FORMAT")).expect("a file"),
+                "1 site-a\n"
+            );
         }
     }
 }

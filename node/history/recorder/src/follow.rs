@@ -1,13 +1,14 @@
-//! Streams the history to a consumer, such as a database that receives all samples and may be offline for a day.
+//! Streams the history to a consumer, such as a database that receives all samples and may be
+//! offline for a day.
 //!
 //! ```text
 //!   chunks that the consumer lacks, in stream order ─► in memory: their records     ─► rows, and the new positions
 //!                                                   └─► in a file: their rows
 //! ```
 //!
-//! A consumer's position cannot have holes, so the consumer waits for missing records that may still arrive from another node. For each tag
-//! and timestamp, the consumer keeps the value that it receives last. A sample is therefore withheld if the consumer already has its
-//! correction.
+//! A consumer's position cannot have holes, so the consumer waits for missing records that may
+//! still arrive from another node. For each tag and timestamp, the consumer keeps the value that it
+//! receives last. A sample is therefore withheld if the consumer already has its correction.
 
 mod next_batch;
 mod resume;
@@ -33,7 +34,8 @@ pub struct FollowBatch {
     segment: String,
     /// The consumer's positions after this batch. A batch of imports may advance several streams.
     pub positions: Positions,
-    /// All samples of these streams up to this time are in this batch or an earlier one, except those of later blocks. UTC, milliseconds.
+    /// All samples of these streams up to this time are in this batch or an earlier one, except
+    /// those of later blocks. UTC, milliseconds.
     pub until_ms: i64,
     /// Samples from this time on are superseded and are not sent.
     to_ms: i64,
@@ -47,7 +49,8 @@ enum BatchSource {
         table: Arc<TagTable>,
         bytes: Bytes,
     },
-    /// If the consumer has part of a chunk, `started` is that chunk's index in the file and the consumer's next record.
+    /// If the consumer has part of a chunk, `started` is that chunk's index in the file and the
+    /// consumer's next record.
     File {
         name: FileName,
         file: Arc<HistoryFile>,
@@ -70,7 +73,8 @@ pub struct SeriesInfo<'t> {
 }
 
 impl Recorder {
-    /// Returns the next batch of each segment for a consumer at `positions`. The list is empty if there is nothing to send.
+    /// Returns the next batch of each segment for a consumer at `positions`. The list is empty if
+    /// there is nothing to send.
     ///
     /// # Errors
     /// Returns an I/O error.
@@ -82,37 +86,62 @@ impl Recorder {
     ///
     /// # Errors
     /// Returns an I/O error.
-    pub fn next_batches_of(&self, positions: &Positions, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<FollowBatch>> {
+    pub fn next_batches_of(
+        &self,
+        positions: &Positions,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> io::Result<Vec<FollowBatch>> {
         let segments: BTreeSet<String> = {
             let head = self.head.read();
-            let in_files = self.store(Tier::Samples).map(|store| store.files()).unwrap_or_default();
-            head.segments().map(|(segment, _)| segment.to_owned()).chain(in_files.into_keys().map(|name| name.segment)).collect()
+            let in_files = self
+                .store(Tier::Samples)
+                .map(|store| store.files())
+                .unwrap_or_default();
+            head.segments()
+                .map(|(segment, _)| segment.to_owned())
+                .chain(in_files.into_keys().map(|name| name.segment))
+                .collect()
         };
         let mut batches = vec![];
-        for segment in segments.into_iter().filter(|segment| is_wanted(base_segment(segment))) {
+        for segment in segments
+            .into_iter()
+            .filter(|segment| is_wanted(base_segment(segment)))
+        {
             batches.extend(self.next_batch(&segment, positions)?);
         }
         Ok(batches)
     }
 
-    /// Returns the positions of a consumer that is up to date. Each entry is a stream's next record and the time that the earlier records
-    /// cover, in UTC milliseconds. The positions stop at holes that may still be filled.
+    /// Returns the positions of a consumer that is up to date. Each entry is a stream's next record
+    /// and the time that the earlier records cover, in UTC milliseconds. The positions stop at
+    /// holes that may still be filled.
     #[must_use]
     pub fn end_positions(&self) -> BTreeMap<StreamId, (u64, i64)> {
         let head = self.head.read();
         // An evicted stream has either ended or has a file that starts with its next record.
         let until_ms = |stream: &StreamId| {
             let chunks = head.chunks(&stream.segment)?;
-            chunks.range((stream.epoch, 0)..=(stream.epoch, u64::MAX)).next_back().map(|(_, chunk)| chunk.span.to_ms)
+            chunks
+                .range((stream.epoch, 0)..=(stream.epoch, u64::MAX))
+                .next_back()
+                .map(|(_, chunk)| chunk.span.to_ms)
         };
-        let mut known =
-            head.expected().iter().map(|(stream, next)| (stream.clone(), (*next, until_ms(stream).unwrap_or(i64::MIN)))).collect();
+        let mut known = head
+            .expected()
+            .iter()
+            .map(|(stream, next)| {
+                (
+                    stream.clone(),
+                    (*next, until_ms(stream).unwrap_or(i64::MIN)),
+                )
+            })
+            .collect();
         head.holes().limit_positions(&mut known);
         known
     }
 
-    /// Passes the samples of each wanted tag to `consume`, in order of precedence. Blocks while it reads. A corrupt file is quarantined,
-    /// and another node's copy is fetched.
+    /// Passes the samples of each wanted tag to `consume`, in order of precedence. Blocks while it
+    /// reads. A corrupt file is quarantined, and another node's copy is fetched.
     ///
     /// # Errors
     /// Returns the error of `consume`, an I/O error, or `InvalidData` if a file is corrupt.
@@ -127,11 +156,21 @@ impl Recorder {
             let name = info.tag.split_once('/').map_or(info.tag, |(_, name)| name);
             let mut unbounded = usize::MAX;
             let (from_ms, to_ms) = enclosing_range(samples.iter().map(|(time, _)| (*time, *time)));
-            let parts = corrections.parts(self, name, from_ms, to_ms.saturating_add(1), &mut unbounded);
-            for piece in parts.iter().flatten().flat_map(|part| &part.pieces).filter(|piece| piece.rows.rollups.is_empty()) {
+            let parts =
+                corrections.parts(self, name, from_ms, to_ms.saturating_add(1), &mut unbounded);
+            for piece in parts
+                .iter()
+                .flatten()
+                .flat_map(|part| &part.pieces)
+                .filter(|piece| piece.rows.rollups.is_empty())
+            {
                 samples.retain(|(time, _)| piece.rows.time_ms.binary_search(time).is_err());
             }
-            if samples.is_empty() { Ok(()) } else { consume(info, samples) }
+            if samples.is_empty() {
+                Ok(())
+            } else {
+                consume(info, samples)
+            }
         });
         if let (Err(error), BatchSource::File { name, .. }) = (&read, &batch.source)
             && error.kind() == io::ErrorKind::InvalidData
@@ -141,22 +180,34 @@ impl Recorder {
         read
     }
 
-    /// Returns a segment for which a consumer at `positions` must wait, because this node lacks records that another node may have.
+    /// Returns a segment for which a consumer at `positions` must wait, because this node lacks
+    /// records that another node may have.
     #[must_use]
     pub fn blocked_segment(&self, positions: &Positions) -> Option<String> {
-        self.head.read().holes().ahead_of(positions).map(str::to_owned)
+        self.head
+            .read()
+            .holes()
+            .ahead_of(positions)
+            .map(str::to_owned)
     }
 }
 
 /// Returns the smallest time range that contains all the given ranges.
 fn enclosing_range(times: impl Iterator<Item = (i64, i64)>) -> (i64, i64) {
-    times.reduce(|all, time| (all.0.min(time.0), all.1.max(time.1))).unwrap_or_default()
+    times
+        .reduce(|all, time| (all.0.min(time.0), all.1.max(time.1)))
+        .unwrap_or_default()
 }
 
 fn samples_of(rows: &Rows) -> Vec<TimedValue> {
-    let stored =
-        |row: usize| StoredValue { number: rows.value[row], quality_byte: rows.quality_byte[row], text: rows.text.get(&row).cloned() };
-    (0..rows.len()).map(|row| (rows.time_ms[row], stored(row))).collect()
+    let stored = |row: usize| StoredValue {
+        number: rows.value[row],
+        quality_byte: rows.quality_byte[row],
+        text: rows.text.get(&row).cloned(),
+    };
+    (0..rows.len())
+        .map(|row| (rows.time_ms[row], stored(row)))
+        .collect()
 }
 
 fn records(mut bytes: &[u8]) -> impl Iterator<Item = Record> {
@@ -167,13 +218,15 @@ fn records(mut bytes: &[u8]) -> impl Iterator<Item = Record> {
     })
 }
 
-/// Returns the length in bytes of the leading records that have consecutive numbers, and the last of them. Records after a hole belong to
-/// another batch.
+/// Returns the length in bytes of the leading records that have consecutive numbers, and the last
+/// of them. Records after a hole belong to another batch.
 fn consecutive_prefix(bytes: &[u8]) -> Option<(usize, Record)> {
     let mut end = 0;
     let mut last = None::<Record>;
     while let Ok((record, length)) = Record::read(&bytes[end..])
-        && last.as_ref().is_none_or(|last| last.number + 1 == record.number)
+        && last
+            .as_ref()
+            .is_none_or(|last| last.number + 1 == record.number)
     {
         (end, last) = (end + length, Some(record));
     }
@@ -187,10 +240,17 @@ impl FollowBatch {
         base_segment(&self.segment) != self.segment
     }
 
-    /// Returns whether the batch starts with samples that the consumer already has, because a file yields whole chunks.
+    /// Returns whether the batch starts with samples that the consumer already has, because a file
+    /// yields whole chunks.
     #[must_use]
     pub fn overlaps_position(&self) -> bool {
-        matches!(self.source, BatchSource::File { started: Some(_), .. })
+        matches!(
+            self.source,
+            BatchSource::File {
+                started: Some(_),
+                ..
+            }
+        )
     }
 
     fn read(
@@ -204,7 +264,9 @@ impl FollowBatch {
                 let wanted = |header: &ChunkHeader| {
                     let named = header.tags.iter().map(|tag| (path(&tag.tag), tag));
                     let wanted = named.filter(|(name, _)| is_wanted(name));
-                    wanted.map(|(name, tag)| (tag.number, (name, tag.unit.clone(), tag.kind.clone()))).collect::<BTreeMap<_, _>>()
+                    wanted
+                        .map(|(name, tag)| (tag.number, (name, tag.unit.clone(), tag.kind.clone())))
+                        .collect::<BTreeMap<_, _>>()
                 };
                 let mut tags = wanted(&table.header);
                 for record in records(bytes) {
@@ -212,24 +274,42 @@ impl FollowBatch {
                     match record.body {
                         RecordBody::Chunk(header) => tags = wanted(&header),
                         RecordBody::Samples(samples) => {
-                            let selected =
-                                samples.into_iter().filter(|sample| sample.time_ms < self.to_ms && tags.contains_key(&sample.tag));
-                            selected.for_each(|sample| by_tag.entry(sample.tag).or_default().push(sample.time_ms, sample.value));
+                            let selected = samples.into_iter().filter(|sample| {
+                                sample.time_ms < self.to_ms && tags.contains_key(&sample.tag)
+                            });
+                            selected.for_each(|sample| {
+                                by_tag
+                                    .entry(sample.tag)
+                                    .or_default()
+                                    .push(sample.time_ms, sample.value)
+                            });
                         }
                         RecordBody::Loss(_) => {}
                     }
                     for (tag, rows) in by_tag {
-                        tags.get(&tag).map_or(Ok(()), |(tag, unit, kind)| consume(SeriesInfo { tag, unit, kind }, samples_of(&rows)))?;
+                        tags.get(&tag).map_or(Ok(()), |(tag, unit, kind)| {
+                            consume(SeriesInfo { tag, unit, kind }, samples_of(&rows))
+                        })?;
                     }
                 }
                 Ok(())
             }
             BatchSource::File { file, selected, .. } => {
-                let names: BTreeSet<String> = file.footer().tags().map(|tag| tag.tag.to_owned()).collect();
+                let names: BTreeSet<String> =
+                    file.footer().tags().map(|tag| tag.tag.to_owned()).collect();
                 let mut scanner = file.scanner(selected, false);
                 for tag in names.into_iter().filter(|tag| is_wanted(&path(tag))) {
-                    for piece in scanner.read_tag(&tag, i64::MIN, self.to_ms)?.pieces.into_iter().filter(|piece| !piece.rows.is_empty()) {
-                        let info = SeriesInfo { tag: &path(&tag), unit: &piece.unit, kind: &piece.kind };
+                    for piece in scanner
+                        .read_tag(&tag, i64::MIN, self.to_ms)?
+                        .pieces
+                        .into_iter()
+                        .filter(|piece| !piece.rows.is_empty())
+                    {
+                        let info = SeriesInfo {
+                            tag: &path(&tag),
+                            unit: &piece.unit,
+                            kind: &piece.kind,
+                        };
                         consume(info, samples_of(&piece.rows))?;
                     }
                 }

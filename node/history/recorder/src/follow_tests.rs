@@ -9,7 +9,8 @@ fn all_tags(_: &str) -> bool {
     true
 }
 
-/// Consumes all available batches. Returns the seconds of the samples in the order received, and the number of batches.
+/// Consumes all available batches. Returns the seconds of the samples in the order received, and
+/// the number of batches.
 fn follow(node: &TestNode, positions: &mut Positions) -> (Vec<i64>, usize) {
     let mut seconds = vec![];
     let mut count = 0;
@@ -50,20 +51,28 @@ fn consumer_receives_every_sample_once_from_memory_and_files() {
         node.round(from + 6);
     }
     followed.extend(follow(&node, &mut live_consumer).0);
-    let expected: Vec<i64> = [0, 40, 86_400, 86_450].into_iter().flat_map(|from| from..from + 5).collect();
+    let expected: Vec<i64> = [0, 40, 86_400, 86_450]
+        .into_iter()
+        .flat_map(|from| from..from + 5)
+        .collect();
     assert_eq!(followed, expected);
     assert_eq!(follow(&node, &mut live_consumer), (vec![], 0));
-    // A consumer that starts a day later reads the first two streams from a merged file, and the others from memory.
+    // A consumer that starts a day later reads the first two streams from a merged file, and the
+    // others from memory.
     node.compact(&disk, DAY + 4_000).expect("disk space");
     node.recorder.head.write().evict(0);
     let (mut seconds, _) = follow(&node, &mut late_consumer);
     seconds.sort_unstable();
     assert_eq!(seconds, expected);
     assert_eq!(late_consumer, live_consumer);
-    // A consumer that has part of an evicted chunk receives that whole chunk again, and nothing else.
+    // A consumer that has part of an evicted chunk receives that whole chunk again, and nothing
+    // else.
     let mut partial_consumer = live_consumer.clone();
     partial_consumer.insert(stream(7), 3);
-    assert_eq!(follow(&node, &mut partial_consumer).0, (0..5).collect::<Vec<_>>());
+    assert_eq!(
+        follow(&node, &mut partial_consumer).0,
+        (0..5).collect::<Vec<_>>()
+    );
 }
 
 #[test]
@@ -79,8 +88,11 @@ fn file_removed_after_listing_is_not_skipped() {
     node.compact(&disk, 2 * DAY + 4_000).expect("disk space");
     let store = node.recorder.store(Tier::Samples).expect("files");
     let listed = || store.files().into_keys().collect::<Vec<_>>();
-    let count =
-        |names: Vec<_>| next_batch::unsent_in_files(&store, names.into_iter(), |_| true).expect("readable").map(|chunks| chunks.len());
+    let count = |names: Vec<_>| {
+        next_batch::unsent_in_files(&store, names.into_iter(), |_| true)
+            .expect("readable")
+            .map(|chunks| chunks.len())
+    };
     let before = listed();
     assert_eq!(count(before.clone()), Some(2));
     store.delete(&before[..1]).expect("the file exists");
@@ -99,7 +111,10 @@ async fn superseded_samples_of_a_former_owner_are_not_sent() {
     record_seconds(&mut node, &recording, 5..7);
     let mut positions = Positions::new();
     assert_eq!(follow(&node, &mut positions).0, [5, 6]);
-    let records = partitioned.recorder.records(&stream(7), 0, usize::MAX).expect("readable");
+    let records = partitioned
+        .recorder
+        .records(&stream(7), 0, usize::MAX)
+        .expect("readable");
     assert!(node.replicate(records).await);
     assert_eq!(follow(&node, &mut positions).0, (0..5).collect::<Vec<_>>());
 }
@@ -108,15 +123,22 @@ async fn superseded_samples_of_a_former_owner_are_not_sent() {
 fn all_samples_of_one_millisecond_are_sent() {
     let mut node = TestNode::start(&SimulatedDisk::default(), 0).expect("disk space");
     let recording = node.record(7, 0);
-    [1.0, 2.0].into_iter().for_each(|value| offer(&recording, 0, value));
+    [1.0, 2.0]
+        .into_iter()
+        .for_each(|value| offer(&recording, 0, value));
     node.round(1);
-    let batches = node.recorder.next_batches(&Positions::new()).expect("readable");
+    let batches = node
+        .recorder
+        .next_batches(&Positions::new())
+        .expect("readable");
     let mut sent = vec![];
     let consume = |_: SeriesInfo<'_>, samples: Vec<TimedValue>| {
         sent.extend(samples.into_iter().map(|(_, stored)| stored.number));
         Ok(())
     };
-    node.recorder.read_batch(&batches[0], all_tags, consume).expect("readable");
+    node.recorder
+        .read_batch(&batches[0], all_tags, consume)
+        .expect("readable");
     assert_eq!(sent, [1.0, 2.0]);
 }
 
@@ -139,7 +161,10 @@ fn consumer_that_resumes_from_a_file_receives_late_blocks_exactly_once() {
     node.compact(&disk, DAY + 4_000).expect("disk space");
     node.recorder.head.write().evict(0);
     for (last, (next, position_ms)) in consumers {
-        let seconds = resume(&node, (Positions::from([(stream(7), next)]), Some(position_ms)));
+        let seconds = resume(
+            &node,
+            (Positions::from([(stream(7), next)]), Some(position_ms)),
+        );
         assert_eq!(seconds, (last + 1..605).collect::<Vec<_>>());
     }
 }
@@ -147,12 +172,25 @@ fn consumer_that_resumes_from_a_file_receives_late_blocks_exactly_once() {
 /// Consumes all available batches, as a client does. Returns the seconds of the level's samples.
 fn resume(node: &TestNode, (mut positions, mut position_ms): (Positions, Option<i64>)) -> Vec<i64> {
     let mut seconds = vec![];
-    while let Some(batch) = node.recorder.next_batches(&positions).expect("readable").pop() {
+    while let Some(batch) = node
+        .recorder
+        .next_batches(&positions)
+        .expect("readable")
+        .pop()
+    {
         let consume = |_: SeriesInfo<'_>, samples: Vec<TimedValue>, sent: usize| {
             seconds.extend(samples[sent..].iter().map(|(time, _)| time / 1_000));
             Ok(())
         };
-        node.recorder.read_resumed(&batch, position_ms, &site(), |tag| tag.ends_with("level"), consume).expect("readable");
+        node.recorder
+            .read_resumed(
+                &batch,
+                position_ms,
+                &site(),
+                |tag| tag.ends_with("level"),
+                consume,
+            )
+            .expect("readable");
         position_ms = Some(batch.until_ms);
         positions.extend(batch.positions);
     }
@@ -164,21 +202,37 @@ fn consumer_that_resumes_from_a_file_receives_the_row_before_a_step_exactly_once
     let disk = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
     let recording = node.record(7, 589);
-    let supply = recording.input(&TagPath::parse("cryo/bank/supply").expect("a tag")).expect("an input").clone();
+    let supply = recording
+        .input(&TagPath::parse("cryo/bank/supply").expect("a tag"))
+        .expect("an input")
+        .clone();
     let mut consumers = vec![];
     for second in 590..1_200_u32 {
         // The level steps every four seconds. The other tag adds a record to every round.
         offer(&recording, second.into(), f64::from(second / 4));
         let (moment, time) = at(second.into());
-        supply.offer(&Sample { time, value: Some(Value::F64(second.into())), quality: Quality::Good }, moment);
+        supply.offer(
+            &Sample {
+                time,
+                value: Some(Value::F64(second.into())),
+                quality: Quality::Good,
+            },
+            moment,
+        );
         node.round(u64::from(second) + 1);
         // A new chunk starts at 1,189 s, while the level is unchanged.
         if second >= 1_180 {
-            consumers.push((resume(&node, Default::default()), node.recorder.end_positions()[&stream(7)]));
+            consumers.push((
+                resume(&node, Default::default()),
+                node.recorder.end_positions()[&stream(7)],
+            ));
         }
     }
     let all = resume(&node, Default::default());
-    assert!(all.ends_with(&[1_187, 1_188, 1_191, 1_192, 1_195, 1_196]), "{all:?}");
+    assert!(
+        all.ends_with(&[1_187, 1_188, 1_191, 1_192, 1_195, 1_196]),
+        "{all:?}"
+    );
     drop(recording);
     node.round(1_201);
     let _successor = node.record(8, DAY);
@@ -186,7 +240,10 @@ fn consumer_that_resumes_from_a_file_receives_the_row_before_a_step_exactly_once
     node.compact(&disk, DAY + 4_000).expect("disk space");
     node.recorder.head.write().evict(0);
     for (received, (next, position_ms)) in consumers {
-        let mut rest = resume(&node, (Positions::from([(stream(7), next)]), Some(position_ms)));
+        let mut rest = resume(
+            &node,
+            (Positions::from([(stream(7), next)]), Some(position_ms)),
+        );
         rest.retain(|second| *second < 1_200);
         assert_eq!(rest, all[received.len()..], "from {position_ms} ms");
     }

@@ -19,10 +19,11 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-/// A batch of this size comes from a file import. It is written at once instead of with the next round.
+/// A batch of this size comes from a file import. It is written at once instead of with the next
+/// round.
 const URGENT_SAMPLES: usize = 4_096;
-/// Imports block while more samples than this are waiting to be flushed. The limit is half of the in-memory capacity, because unflushed
-/// chunks must not be evicted.
+/// Imports block while more samples than this are waiting to be flushed. The limit is half of the
+/// in-memory capacity, because unflushed chunks must not be evicted.
 const BACKLOG_MAX: usize = 2_000_000;
 /// Above this backlog, flushing starts at once. Below it, the import gets all of the CPU time.
 const BACKLOG_FLUSH_THRESHOLD: usize = BACKLOG_MAX / 2;
@@ -43,38 +44,64 @@ pub(crate) struct ImportWriters(BTreeMap<String, ImportWriter>);
 
 impl ImportWriters {
     /// Converts a batch that arrived at `arrived_ms` into records.
-    pub(crate) fn append(&mut self, batch: ImportBatch, head: &Head, arrived_ms: i64) -> Vec<Record> {
+    pub(crate) fn append(
+        &mut self,
+        batch: ImportBatch,
+        head: &Head,
+        arrived_ms: i64,
+    ) -> Vec<Record> {
         let (segment, node) = (&batch.segment, batch.node.0);
-        // An earlier process of this node may have opened a stream at the same time, if the clock was set back.
-        let own_newest = || import_epochs(head, segment).filter(|epoch| ImportWriter::is_opened_by(*epoch, node)).max();
-        let writer = self.0.entry(segment.clone()).or_insert_with(|| ImportWriter::begin(segment, node, arrived_ms, own_newest()));
+        // An earlier process of this node may have opened a stream at the same time, if the clock
+        // was set back.
+        let own_newest = || {
+            import_epochs(head, segment)
+                .filter(|epoch| ImportWriter::is_opened_by(*epoch, node))
+                .max()
+        };
+        let writer = self
+            .0
+            .entry(segment.clone())
+            .or_insert_with(|| ImportWriter::begin(segment, node, arrived_ms, own_newest()));
         if import_epochs(head, segment).next_back() > Some(writer.stream().epoch) {
             writer.end();
         }
         writer.append(batch, arrived_ms)
     }
 
-    /// Returns records that resolve conflicts with imports on other nodes. See [`labkeeper_history::import_conflicts`].
+    /// Returns records that resolve conflicts with imports on other nodes. See
+    /// [`labkeeper_history::import_conflicts`].
     pub(crate) fn resolve_conflicts(&mut self, head: &Head) -> Vec<Record> {
-        let of_segment =
-            |(segment, import): (&String, &mut ImportWriter)| Some(import.resolve_conflicts(head.chunks(&import_segment(segment))?));
+        let of_segment = |(segment, import): (&String, &mut ImportWriter)| {
+            Some(import.resolve_conflicts(head.chunks(&import_segment(segment))?))
+        };
         self.0.iter_mut().filter_map(of_segment).flatten().collect()
     }
 
     /// Handles a failed write of the last records.
     pub(crate) fn mark_write_failed(&mut self) {
-        self.0.values_mut().for_each(ImportWriter::mark_write_failed);
+        self.0
+            .values_mut()
+            .for_each(ImportWriter::mark_write_failed);
     }
 }
 
 /// Returns the epochs of all import streams of a segment, in ascending order.
-fn import_epochs<'h>(head: &'h Head, segment: &str) -> impl DoubleEndedIterator<Item = Epoch> + use<'h> {
-    let stream = |epoch| StreamId { segment: import_segment(segment), epoch };
-    head.expected().range(stream(Epoch(0))..=stream(Epoch::MAX)).map(|(stream, _)| stream.epoch)
+fn import_epochs<'h>(
+    head: &'h Head,
+    segment: &str,
+) -> impl DoubleEndedIterator<Item = Epoch> + use<'h> {
+    let stream = |epoch| StreamId {
+        segment: import_segment(segment),
+        epoch,
+    };
+    head.expected()
+        .range(stream(Epoch(0))..=stream(Epoch::MAX))
+        .map(|(stream, _)| stream.epoch)
 }
 
 impl Recorder {
-    /// Imports samples. Returns `true` once they are on disk, and `false` if the disk is full or fails.
+    /// Imports samples. Returns `true` once they are on disk, and `false` if the disk is full or
+    /// fails.
     pub async fn import(&self, batch: ImportBatch) -> bool {
         let started = Instant::now();
         loop {
@@ -98,35 +125,78 @@ impl Recorder {
         reply.await.unwrap_or(false)
     }
 
-    /// Stores restored hourly rollups as a file. Each sample of the batch is a mean, and `rollups` has the other columns of that sample's
-    /// row. Blocks until the file is on disk. Other nodes fetch the file when they next compare their files.
-    pub fn import_hourly_rollups(&self, batch: ImportBatch, rollups: Vec<Rollup>, now_ms: i64) -> io::Result<()> {
-        /// Makes the chunk's key unique. It starts above every record number that a stream with the same epoch can reach.
+    /// Stores restored hourly rollups as a file. Each sample of the batch is a mean, and `rollups`
+    /// has the other columns of that sample's row. Blocks until the file is on disk. Other nodes
+    /// fetch the file when they next compare their files.
+    pub fn import_hourly_rollups(
+        &self,
+        batch: ImportBatch,
+        rollups: Vec<Rollup>,
+        now_ms: i64,
+    ) -> io::Result<()> {
+        /// Makes the chunk's key unique. It starts above every record number that a stream with the
+        /// same epoch can reach.
         static NEXT: AtomicU64 = AtomicU64::new(1 << 40);
-        let ImportBatch { segment, node: (id, node), cause, tags, samples, coverage, .. } = batch;
+        let ImportBatch {
+            segment,
+            node: (id, node),
+            cause,
+            tags,
+            samples,
+            coverage,
+            ..
+        } = batch;
         let coverage = coverage.ok_or(io::ErrorKind::InvalidInput)?;
         if self.is_write_failing() {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let mut rows: BTreeMap<u32, Rows> = BTreeMap::new();
         for (sample, rollup) in samples.into_iter().zip(rollups) {
-            rows.entry(sample.tag).or_default().push_rollup(sample.time_ms, sample.value, rollup);
+            rows.entry(sample.tag)
+                .or_default()
+                .push_rollup(sample.time_ms, sample.value, rollup);
         }
-        let tags = tags.into_iter().map(|tag| (rows.remove(&tag.number).unwrap_or_default(), tag)).map(|(rows, tag)| (tag, rows)).collect();
-        let epoch = ImportWriter::epoch(id, arrival_time_ms(now_ms, import_epochs(&self.head.read(), &segment).next_back()));
+        let tags = tags
+            .into_iter()
+            .map(|tag| (rows.remove(&tag.number).unwrap_or_default(), tag))
+            .map(|(rows, tag)| (tag, rows))
+            .collect();
+        let epoch = ImportWriter::epoch(
+            id,
+            arrival_time_ms(
+                now_ms,
+                import_epochs(&self.head.read(), &segment).next_back(),
+            ),
+        );
         let first = NEXT.fetch_add(1, Ordering::Relaxed);
-        let span = ChunkSpan { epoch, first, next: first + 1, ..coverage.span() };
+        let span = ChunkSpan {
+            epoch,
+            first,
+            next: first + 1,
+            ..coverage.span()
+        };
         let day = day_of(span.to_ms);
-        let file = write_hourly_rollups(&segment, FileFooter::new(vec![FooterTable { node, cause }], vec![(0, span)]), tags)?;
+        let file = write_hourly_rollups(
+            &segment,
+            FileFooter::new(vec![FooterTable { node, cause }], vec![(0, span)]),
+            tags,
+        )?;
         self.store_file(Tier::Hours, &import_segment(&segment), day, file)
     }
 
-    /// Queues a batch for the next write round. The batch that arrived later wins, regardless of the order in which nodes write and
-    /// replicate.
+    /// Queues a batch for the next write round. The batch that arrived later wins, regardless of
+    /// the order in which nodes write and replicate.
     pub(crate) fn queue_import(&self, batch: ImportBatch, now_ms: i64) -> oneshot::Receiver<bool> {
         let (reply, receiver) = oneshot::channel();
-        let arrived_ms = arrival_time_ms(now_ms, import_epochs(&self.head.read(), &batch.segment).next_back());
-        self.imports.lock().push(PendingImport { batch, arrived_ms, reply });
+        let arrived_ms = arrival_time_ms(
+            now_ms,
+            import_epochs(&self.head.read(), &batch.segment).next_back(),
+        );
+        self.imports.lock().push(PendingImport {
+            batch,
+            arrived_ms,
+            reply,
+        });
         receiver
     }
 }

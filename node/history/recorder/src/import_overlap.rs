@@ -1,4 +1,5 @@
-//! Reads the history under an import, at most one day of one tag at a time. [`labkeeper_history::import_overlap`] compares the samples.
+//! Reads the history under an import, at most one day of one tag at a time.
+//! [`labkeeper_history::import_overlap`] compares the samples.
 
 use crate::former_names::QueriedTag;
 use crate::query::{QueryOptions, TooManyRows};
@@ -58,53 +59,122 @@ impl Recorder {
         Ok(overlap)
     }
 
-    /// Returns a tag whose history would lose the imported samples of its former name, which another tag has now. It blocks while it
-    /// reads files.
+    /// Returns a tag whose history would lose the imported samples of its former name, which
+    /// another tag has now. It blocks while it reads files.
     #[must_use]
-    pub fn find_hiding_tag<'a>(&self, import: &ImportComparison<'a>, overlap: &Overlap) -> Option<&'a QueriedTag> {
-        let options = QueryOptions { rows_max: import.rows_max, interval_ms: 0 };
+    pub fn find_hiding_tag<'a>(
+        &self,
+        import: &ImportComparison<'a>,
+        overlap: &Overlap,
+    ) -> Option<&'a QueriedTag> {
+        let options = QueryOptions {
+            rows_max: import.rows_max,
+            interval_ms: 0,
+        };
         let hides = |(number, tag): &(u32, &QueriedTag)| {
-            let stored =
-                import.samples.iter().enumerate().filter(|(index, sample)| sample.tag == *number && !overlap.skipped.contains(index));
+            let stored = import.samples.iter().enumerate().filter(|(index, sample)| {
+                sample.tag == *number && !overlap.skipped.contains(index)
+            });
             stored
                 .map(|(_, sample)| sample.time_ms)
                 .min()
-                .is_some_and(|from_ms| self.would_hide_imports(tag, from_ms, &import.context, options))
+                .is_some_and(|from_ms| {
+                    self.would_hide_imports(tag, from_ms, &import.context, options)
+                })
         };
-        (0..).zip(import.tags).filter(|(_, tag)| tag.former_names.iter().any(|former| former.is_reused)).find(hides).map(|(_, tag)| tag)
+        (0..)
+            .zip(import.tags)
+            .filter(|(_, tag)| tag.former_names.iter().any(|former| former.is_reused))
+            .find(hides)
+            .map(|(_, tag)| tag)
     }
 
     /// Compares the samples at `indexes`, which are sorted by tag.
-    fn compare_period(&self, import: &ImportComparison<'_>, indexes: &[usize], overlap: &mut Overlap) -> Result<(), TooManyRows> {
-        let ImportComparison { tags, samples, interval_ms, keep_existing, rows_max, .. } = *import;
+    fn compare_period(
+        &self,
+        import: &ImportComparison<'_>,
+        indexes: &[usize],
+        overlap: &mut Overlap,
+    ) -> Result<(), TooManyRows> {
+        let ImportComparison {
+            tags,
+            samples,
+            interval_ms,
+            keep_existing,
+            rows_max,
+            ..
+        } = *import;
         let times = || indexes.iter().map(|index| samples[*index].time_ms);
-        let (Some(from_ms), Some(last_ms), Some(first)) = (times().min(), times().max(), tags.first()) else { return Ok(()) };
+        let (Some(from_ms), Some(last_ms), Some(first)) =
+            (times().min(), times().max(), tags.first())
+        else {
+            return Ok(());
+        };
         let end_of = |time_ms: i64| (time_ms / interval_ms + 1) * interval_ms;
         let to_ms = end_of(last_ms);
         // The clock of the import's source may be slightly ahead.
-        let context = QueryContext { now_ms: import.context.now_ms.max(to_ms), ..import.context.clone() };
+        let context = QueryContext {
+            now_ms: import.context.now_ms.max(to_ms),
+            ..import.context.clone()
+        };
         let sources = self.find_sources(first.series.tag.segment(), (from_ms, to_ms), 0, &|_| true);
         let mut scan = sources.scan(false);
         for same_tag in indexes.chunk_by(|a, b| samples[*a].tag == samples[*b].tag) {
             let number = samples[same_tag[0]].tag;
             let (tag, mut rows_left) = (&tags[number as usize], rows_max);
-            let parts = scan.parts(self, &tag.series.name(), from_ms, to_ms, &mut rows_left).ok_or(TooManyRows)?;
-            let mut measured = if tag.series.is_setpoint { build_setpoint_result } else { build_result }(parts, from_ms, to_ms, &context);
-            let options = QueryOptions { rows_max, interval_ms: 0 };
+            let parts = scan
+                .parts(self, &tag.series.name(), from_ms, to_ms, &mut rows_left)
+                .ok_or(TooManyRows)?;
+            let mut measured = if tag.series.is_setpoint {
+                build_setpoint_result
+            } else {
+                build_result
+            }(parts, from_ms, to_ms, &context);
+            let options = QueryOptions {
+                rows_max,
+                interval_ms: 0,
+            };
             for former in &tag.former_names {
                 let at_ms = measured.first_sample_ms().unwrap_or(to_ms);
                 if at_ms > from_ms {
-                    let earlier = self.query_measured(&former.series, (from_ms, at_ms), &former.context, options)?;
-                    measured = measured.prepend_former(earlier, former.factor, [from_ms, at_ms, to_ms], &tag.unit, &tag.kind);
+                    let earlier = self.query_measured(
+                        &former.series,
+                        (from_ms, at_ms),
+                        &former.context,
+                        options,
+                    )?;
+                    measured = measured.prepend_former(
+                        earlier,
+                        former.factor,
+                        [from_ms, at_ms, to_ms],
+                        &tag.unit,
+                        &tag.kind,
+                    );
                 }
             }
             if !keep_existing {
-                overlap.replaced.extend(same_tag.iter().filter_map(|index| Some((replaced_time(&measured, &samples[*index])?, number))));
+                overlap.replaced.extend(same_tag.iter().filter_map(|index| {
+                    Some((replaced_time(&measured, &samples[*index])?, number))
+                }));
                 continue;
             }
-            for all in self.query_with_former_names(std::slice::from_ref(tag), (from_ms, to_ms), &context, options, |_, all| all)? {
-                let is_taken = |index: &usize| !is_vacant(&measured, &all, samples[*index].time_ms..end_of(samples[*index].time_ms));
-                overlap.skipped.extend(same_tag.iter().copied().filter(is_taken));
+            for all in self.query_with_former_names(
+                std::slice::from_ref(tag),
+                (from_ms, to_ms),
+                &context,
+                options,
+                |_, all| all,
+            )? {
+                let is_taken = |index: &usize| {
+                    !is_vacant(
+                        &measured,
+                        &all,
+                        samples[*index].time_ms..end_of(samples[*index].time_ms),
+                    )
+                };
+                overlap
+                    .skipped
+                    .extend(same_tag.iter().copied().filter(is_taken));
             }
         }
         Ok(())

@@ -5,8 +5,8 @@
 //!           0000000008.lkj   [hall 9 #8] 0 0 0 ...
 //! ```
 //!
-//! Only the process that created a file appends to it. A write that was torn by a power cut therefore stays at the end of its file, after
-//! all valid records.
+//! Only the process that created a file appends to it. A write that was torn by a power cut
+//! therefore stays at the end of its file, after all valid records.
 
 use bytes::Bytes;
 use labkeeper_disk::{AppendFile, Folder, LogFile};
@@ -20,7 +20,8 @@ use std::sync::Arc;
 
 /// A file of this size gets no more records. Old records are deleted file by file.
 const FILE_BYTES: u64 = 8 * 1024 * 1024;
-/// Files are preallocated with zeros up to the next multiple of this size, so that most syncs need no file system metadata update.
+/// Files are preallocated with zeros up to the next multiple of this size, so that most syncs need
+/// no file system metadata update.
 const PREALLOCATE_BYTES: u64 = 256 * 1024;
 
 /// The journal files by number, shared with readers.
@@ -44,7 +45,11 @@ impl HistoryJournal {
         files: JournalFiles,
         mut on_record: impl FnMut(Record, RecordLocation),
     ) -> io::Result<Self> {
-        let mut numbers: Vec<u64> = folder.names()?.iter().filter_map(|name| number_of(name)).collect();
+        let mut numbers: Vec<u64> = folder
+            .names()?
+            .iter()
+            .filter_map(|name| number_of(name))
+            .collect();
         numbers.sort_unstable();
         for number in &numbers {
             let file = HISTORY_DISK.call(|| folder.open(&name_of(*number)))?;
@@ -60,15 +65,22 @@ impl HistoryJournal {
             }
             files.write().insert(*number, file);
         }
-        Ok(Self { folder, files, tail: None, next: numbers.last().map_or(0, |last| last + 1) })
+        Ok(Self {
+            folder,
+            files,
+            tail: None,
+            next: numbers.last().map_or(0, |last| last + 1),
+        })
     }
 
     /// Appends and syncs `bytes`. Returns their file number and offset.
     ///
     /// # Errors
-    /// Returns an I/O error. The next write then goes to a new file, because the contents of a file are unknown after a failed sync.
+    /// Returns an I/O error. The next write then goes to a new file, because the contents of a file
+    /// are unknown after a failed sync.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<(u64, u32)> {
-        let (number, mut file) = match self.tail.take().filter(|(_, file)| file.end() < FILE_BYTES) {
+        let (number, mut file) = match self.tail.take().filter(|(_, file)| file.end() < FILE_BYTES)
+        {
             Some(tail) => tail,
             None => self.create_file()?,
         };
@@ -87,14 +99,20 @@ impl HistoryJournal {
         Ok((number, AppendFile::new(file, 0, 0, PREALLOCATE_BYTES)))
     }
 
-    /// Removes the files numbered below `before`. With `None`, removes all files except the current one.
+    /// Removes the files numbered below `before`. With `None`, removes all files except the current
+    /// one.
     ///
     /// # Errors
     /// Returns an I/O error.
     pub(crate) fn remove_before(&mut self, before: Option<u64>) -> io::Result<()> {
         let newest = self.tail.as_ref().map_or(self.next, |(number, _)| *number);
         let before = before.map_or(newest, |before| before.min(newest));
-        let old: Vec<u64> = self.files.read().range(..before).map(|(number, _)| *number).collect();
+        let old: Vec<u64> = self
+            .files
+            .read()
+            .range(..before)
+            .map(|(number, _)| *number)
+            .collect();
         for number in old {
             self.folder.remove(&name_of(number))?;
             self.files.write().remove(&number);
@@ -105,13 +123,16 @@ impl HistoryJournal {
 
 /// Reads the bytes of a record. Returns `None` if its file has been removed.
 pub(crate) fn read(files: &JournalFiles, location: RecordLocation) -> io::Result<Option<Bytes>> {
-    let Some(file) = files.read().get(&location.file).cloned() else { return Ok(None) };
+    let Some(file) = files.read().get(&location.file).cloned() else {
+        return Ok(None);
+    };
     let mut bytes = vec![0; location.length as usize];
     file.read(&mut bytes, location.offset.into())?;
     Ok(Some(bytes.into()))
 }
 
-/// Passes the records of a file to `on_record`. Returns the number of corrupt records, not counting a torn write at the end.
+/// Passes the records of a file to `on_record`. Returns the number of corrupt records, not counting
+/// a torn write at the end.
 fn replay(bytes: &[u8], file: u64, on_record: &mut impl FnMut(Record, RecordLocation)) -> usize {
     let (mut offset, mut corrupt, mut unconfirmed) = (0, 0, 0);
     loop {
@@ -120,10 +141,19 @@ fn replay(bytes: &[u8], file: u64, on_record: &mut impl FnMut(Record, RecordLoca
                 // An intact record follows, so the preceding corruption was not a torn write.
                 corrupt += std::mem::take(&mut unconfirmed);
                 let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-                on_record(record, RecordLocation { file, offset: to_u32(offset), length: to_u32(length) });
+                on_record(
+                    record,
+                    RecordLocation {
+                        file,
+                        offset: to_u32(offset),
+                        length: to_u32(length),
+                    },
+                );
                 offset += length;
             }
-            Err(RecordError::Corrupt(length)) => (offset, unconfirmed) = (offset + length, unconfirmed + 1),
+            Err(RecordError::Corrupt(length)) => {
+                (offset, unconfirmed) = (offset + length, unconfirmed + 1)
+            }
             Err(RecordError::End) => return corrupt,
         }
     }

@@ -1,4 +1,5 @@
-//! Stores the history: in a journal, in memory for recent data, and in Parquet files for the long term.
+//! Stores the history: in a journal, in memory for recent data, and in Parquet files for the long
+//! term.
 //!
 //! ```text
 //!   buses ─► input ─► filter ─► buffer ─┐  once a second: one write, one sync
@@ -7,8 +8,8 @@
 //!                                          other nodes ◄───────┘          └─ compactor ─► file store
 //! ```
 //!
-//! A bus never waits for the recorder. No record is visible before it is on disk, so a record number never reappears with different content
-//! after a power cut.
+//! A bus never waits for the recorder. No record is visible before it is on disk, so a record
+//! number never reappears with different content after a power cut.
 //!
 //! This crate knows nothing about consensus, clients or the transport of records.
 

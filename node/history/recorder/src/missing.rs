@@ -1,4 +1,5 @@
-//! Tracks whether this node lacks data that other nodes may have, and triggers a file comparison with them.
+//! Tracks whether this node lacks data that other nodes may have, and triggers a file comparison
+//! with them.
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -12,7 +13,8 @@ pub(crate) struct MissingData {
 
 #[derive(Debug, Default)]
 struct State {
-    /// More missing data was detected after the current comparison started, so its result is outdated.
+    /// More missing data was detected after the current comparison started, so its result is
+    /// outdated.
     is_new: bool,
     /// No other node has data that this node lacks.
     is_complete: bool,
@@ -21,18 +23,23 @@ struct State {
 impl MissingData {
     /// Reports that data is missing.
     pub(crate) fn report(&self) {
-        *self.state.lock() = State { is_new: true, is_complete: false };
+        *self.state.lock() = State {
+            is_new: true,
+            is_complete: false,
+        };
         self.detected.notify_one();
     }
 
-    /// Waits until data is reported missing. The caller must then compare files with the other nodes.
+    /// Waits until data is reported missing. The caller must then compare files with the other
+    /// nodes.
     pub(crate) async fn wait(&self) {
         self.detected.notified().await;
         self.state.lock().is_new = false;
     }
 
-    /// Stores the result of a comparison. `is_complete` means that all nodes were reached and none has data that this node lacks. Returns
-    /// `false` if more missing data was detected in the meantime, so that the comparison must be repeated.
+    /// Stores the result of a comparison. `is_complete` means that all nodes were reached and none
+    /// has data that this node lacks. Returns `false` if more missing data was detected in the
+    /// meantime, so that the comparison must be repeated.
     pub(crate) fn finish_comparison(&self, is_complete: bool) -> bool {
         let mut state = self.state.lock();
         state.is_complete = is_complete && !state.is_new;

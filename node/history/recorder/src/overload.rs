@@ -1,4 +1,5 @@
-//! Converts the lost samples of single tags to gaps, and remembers each device's latest loss for its alarm.
+//! Converts the lost samples of single tags to gaps, and remembers each device's latest loss for
+//! its alarm.
 
 use crate::recorder::Recorder;
 use labkeeper_history::gap::GapReason;
@@ -10,9 +11,11 @@ use labkeeper_model::site::{DriverKind, SiteSpec, Source, TagSpec};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most tags that get their own gap in one round, which takes about 10 kB. More tags share one gap of the whole segment.
+/// The most tags that get their own gap in one round, which takes about 10 kB. More tags share one
+/// gap of the whole segment.
 const TAG_GAPS_MAX: usize = 100;
-/// How long an owner needs to announce a loss: a round of the writer, a check of the alarms, and a commit.
+/// How long an owner needs to announce a loss: a round of the writer, a check of the alarms, and a
+/// commit.
 const ALARM_DELAY_MS: i64 = 3_000;
 
 /// The latest loss of each device that this node has recorded.
@@ -30,38 +33,62 @@ impl LatestLosses {
         if numbers.is_empty() {
             return;
         }
-        for TagHeader { tag, .. } in header.tags.iter().filter(|tag| numbers.contains(&tag.number)) {
+        for TagHeader { tag, .. } in header
+            .tags
+            .iter()
+            .filter(|tag| numbers.contains(&tag.number))
+        {
             self.record_tag(tag, at);
         }
     }
 
-    /// Records the overloads at the end of a chunk. The first tag stands for a loss of the whole segment.
+    /// Records the overloads at the end of a chunk. The first tag stands for a loss of the whole
+    /// segment.
     pub(crate) fn record_last_of(&self, chunk: &Chunk, at: Moment) {
         let since_ms = chunk.span.to_ms.saturating_sub(ALARM_DELAY_MS);
         let first = chunk.table.header.tags.first().map(|first| &first.tag);
-        let losses = chunk.span.losses.iter().filter(|loss| loss.reason == GapReason::Overload && loss.to_ms >= since_ms);
-        losses.filter_map(|loss| loss.tag.as_ref().or(first)).for_each(|tag| self.record_tag(tag, at));
+        let losses = chunk
+            .span
+            .losses
+            .iter()
+            .filter(|loss| loss.reason == GapReason::Overload && loss.to_ms >= since_ms);
+        losses
+            .filter_map(|loss| loss.tag.as_ref().or(first))
+            .for_each(|tag| self.record_tag(tag, at));
     }
 
     fn record_tag(&self, tag: &str, at: Moment) {
         let device = tag.split('/').next().unwrap_or_default();
-        self.0.lock().insert(device.to_owned(), (at, tag.to_owned()));
+        self.0
+            .lock()
+            .insert(device.to_owned(), (at, tag.to_owned()));
     }
 }
 
 impl Recorder {
-    /// Announces the pushed changes that a crash of this node may have lost. A restart within the lease raises no other alarm. Does nothing
-    /// if this process has recorded the segment before, because only its session is new then.
+    /// Announces the pushed changes that a crash of this node may have lost. A restart within the
+    /// lease raises no other alarm. Does nothing if this process has recorded the segment before,
+    /// because only its session is new then.
     pub fn report_restart(&self, segment: &str, site: &SiteSpec, now: Moment) {
         if self.recorded.lock().contains(segment) {
             return;
         }
-        for (name, device) in site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment) {
+        for (name, device) in site
+            .devices
+            .iter()
+            .filter(|(_, device)| device.segment.as_str() == segment)
+        {
             let is_pushed = |tag: &TagSpec| match &tag.source {
-                Source::Variable(source) => source.monitor || matches!(device.driver, DriverKind::Secop),
+                Source::Variable(source) => {
+                    source.monitor || matches!(device.driver, DriverKind::Secop)
+                }
                 source => matches!(source, Source::Mqtt(_) | Source::Method { is_pushed: true }),
             };
-            if let Some((tag, _)) = device.tags.iter().find(|(_, tag)| tag.record.is_some() && tag.access.is_readable() && is_pushed(tag)) {
+            if let Some((tag, _)) = device
+                .tags
+                .iter()
+                .find(|(_, tag)| tag.record.is_some() && tag.access.is_readable() && is_pushed(tag))
+            {
                 self.losses.record_tag(&format!("{name}/{tag}"), now);
             }
         }
@@ -70,11 +97,26 @@ impl Recorder {
 
 /// Returns the records for the losses of one round, which are keyed by tag number.
 pub(crate) fn loss_records(header: &ChunkHeader, losses: &BTreeMap<u32, TagLoss>) -> Vec<Loss> {
-    let record = |TagLoss { from_ms, to_ms, samples }, tag| Loss { from_ms, to_ms, reason: GapReason::Overload, samples, tag };
+    let record = |TagLoss {
+                      from_ms,
+                      to_ms,
+                      samples,
+                  },
+                  tag| Loss {
+        from_ms,
+        to_ms,
+        reason: GapReason::Overload,
+        samples,
+        tag,
+    };
     match losses.values().copied().reduce(TagLoss::join) {
         None => vec![],
         Some(all) if losses.len() > TAG_GAPS_MAX => vec![record(all, None)],
-        Some(_) => header.tags.iter().filter_map(|tag| Some(record(*losses.get(&tag.number)?, Some(tag.tag.clone())))).collect(),
+        Some(_) => header
+            .tags
+            .iter()
+            .filter_map(|tag| Some(record(*losses.get(&tag.number)?, Some(tag.tag.clone()))))
+            .collect(),
     }
 }
 
@@ -86,12 +128,18 @@ mod tests {
     use labkeeper_model::{Quality, Sample, Value};
 
     fn values(node: &TestNode) -> Vec<f64> {
-        node.history().0.into_iter().map(|(_, value)| value).collect()
+        node.history()
+            .0
+            .into_iter()
+            .map(|(_, value)| value)
+            .collect()
     }
 
     fn overloads(node: &TestNode, tag: &str) -> Vec<String> {
         let (_, gaps) = node.history_of(&Series::parse(tag).unwrap());
-        gaps.into_iter().filter(|gap| gap.contains("faster")).collect()
+        gaps.into_iter()
+            .filter(|gap| gap.contains("faster"))
+            .collect()
     }
 
     #[test]
@@ -115,10 +163,14 @@ mod tests {
             (0..1_501).for_each(|value| offer(&recording, second, f64::from(value)));
             node.round(second + 1);
         }
-        assert_eq!(node.recorder.losses.of_device("bank"), Some((at(4).0, "bank/level".to_owned())));
+        assert_eq!(
+            node.recorder.losses.of_device("bank"),
+            Some((at(4).0, "bank/level".to_owned()))
+        );
         let restarted = TestNode::start(&disk, 9).unwrap();
         assert_eq!(values(&restarted).len(), 2_002);
-        let expected = "1 to 4: samples arrived faster than they could be written: 1000 samples of this tag";
+        let expected =
+            "1 to 4: samples arrived faster than they could be written: 1000 samples of this tag";
         assert_eq!(overloads(&restarted, "cryo/bank/level"), [expected]);
         assert!(overloads(&restarted, "cryo/bank/supply").is_empty());
     }
@@ -128,7 +180,10 @@ mod tests {
         let mut node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
         let recording = node.record(7, 0);
         record_seconds(&mut node, &recording, 0..2);
-        recording.input(&level().tag).unwrap().report_dropped(7, at(3).0);
+        recording
+            .input(&level().tag)
+            .unwrap()
+            .report_dropped(7, at(3).0);
         offer(&recording, 3, 1.0);
         node.round(4);
         assert_eq!(values(&node), [0.0, 1.0, 1.0]);
@@ -145,8 +200,17 @@ mod tests {
         let recording = node.record(7, 0);
         offer(&recording, 0, 0.5);
         for (second, change) in [(0, 0.2), (1, 0.3)] {
-            let change = Sample { time: at(0).1, value: Some(Value::F64(change)), quality: Quality::Good };
-            recording.input(&level().tag).unwrap().offer_overtaken(&change, Some(&Value::F64(0.5)), false, at(second).0);
+            let change = Sample {
+                time: at(0).1,
+                value: Some(Value::F64(change)),
+                quality: Quality::Good,
+            };
+            recording.input(&level().tag).unwrap().offer_overtaken(
+                &change,
+                Some(&Value::F64(0.5)),
+                false,
+                at(second).0,
+            );
             node.round(second + 1);
         }
         assert_eq!(values(&node), [0.2, 0.5]);
@@ -157,11 +221,23 @@ mod tests {
     fn poll_just_before_a_round_waits_for_the_changes_of_a_monitor() {
         let mut node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
         let recording = node.record(7, 0);
-        recording.buffer().has_monitors.store(true, std::sync::atomic::Ordering::Relaxed);
-        let change = Sample { time: at(1).1, value: Some(Value::F64(0.2)), quality: Quality::Good };
+        recording
+            .buffer()
+            .has_monitors
+            .store(true, std::sync::atomic::Ordering::Relaxed);
+        let change = Sample {
+            time: at(1).1,
+            value: Some(Value::F64(0.2)),
+            quality: Quality::Good,
+        };
         offer(&recording, 1, 0.5);
         node.round(1);
-        recording.input(&level().tag).unwrap().offer_overtaken(&change, Some(&Value::F64(0.5)), false, at(1).0);
+        recording.input(&level().tag).unwrap().offer_overtaken(
+            &change,
+            Some(&Value::F64(0.5)),
+            false,
+            at(1).0,
+        );
         node.round(2);
         assert_eq!(values(&node), [0.2, 0.5]);
         assert!(overloads(&node, "cryo/bank/level").is_empty());
@@ -173,7 +249,10 @@ mod tests {
         let recording = node.record(7, 0);
         (0..=300).for_each(|value| offer(&recording, 1, f64::from(value)));
         for (second, has_monitors, age_ms) in [(1, false, 300), (2, false, 0), (3, true, 500)] {
-            recording.buffer().has_monitors.store(has_monitors, std::sync::atomic::Ordering::Relaxed);
+            recording
+                .buffer()
+                .has_monitors
+                .store(has_monitors, std::sync::atomic::Ordering::Relaxed);
             node.round(second);
             assert_eq!(node.writer.unwritten_age().as_millis(), age_ms);
         }
@@ -192,7 +271,10 @@ mod tests {
         (3..6).for_each(|second| next.round(second));
         assert_eq!(values(&next), [0.0]);
         assert!(overloads(&next, "cryo/bank/level")[0].ends_with("499 samples of this tag"));
-        assert_eq!(next.recorder.losses.of_device("bank"), Some((at(3).0, "bank/level".to_owned())));
+        assert_eq!(
+            next.recorder.losses.of_device("bank"),
+            Some((at(3).0, "bank/level".to_owned()))
+        );
     }
 
     #[test]
@@ -216,11 +298,18 @@ mod tests {
             let node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
             let _recording = (!is_new).then(|| node.record(7, 0));
             let mut site = std::sync::Arc::unwrap_or_clone(crate::fixture::site());
-            for tag in site.devices.values_mut().flat_map(|device| device.tags.values_mut()) {
+            for tag in site
+                .devices
+                .values_mut()
+                .flat_map(|device| device.tags.values_mut())
+            {
                 tag.source = super::Source::Method { is_pushed };
             }
             node.recorder.report_restart("cryo", &site, at(1).0);
-            assert_eq!(node.recorder.losses.of_device("bank").is_some(), is_pushed && is_new);
+            assert_eq!(
+                node.recorder.losses.of_device("bank").is_some(),
+                is_pushed && is_new
+            );
         }
     }
 }

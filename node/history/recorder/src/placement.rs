@@ -16,8 +16,15 @@ impl Recorder {
     pub fn set_placement(&self, placement: Placement) {
         let new = Arc::new(placement);
         let old = std::mem::replace(&mut *self.placement.lock(), new.clone());
-        self.fetched.lock().retain(|segment| new.local.keeps(segment));
-        if new.local.segments.iter().any(|segment| !old.local.keeps(segment)) {
+        self.fetched
+            .lock()
+            .retain(|segment| new.local.keeps(segment));
+        if new
+            .local
+            .segments
+            .iter()
+            .any(|segment| !old.local.keeps(segment))
+        {
             self.missing.report();
         }
     }
@@ -30,15 +37,26 @@ impl Recorder {
     /// Returns whether this node has fetched the files of a segment that it keeps.
     #[must_use]
     pub fn has_fetched(&self, segment: &str) -> bool {
-        (self.placement().local.keeps_all() && self.is_complete()) || self.fetched.lock().contains(segment)
+        (self.placement().local.keeps_all() && self.is_complete())
+            || self.fetched.lock().contains(segment)
     }
 
     /// Returns the segments of which this node has any data. It does not access the disk.
     #[must_use]
     pub fn stored_segments(&self) -> Segments {
-        let stores = [Tier::Samples, Tier::Hours].into_iter().filter_map(|tier| self.store(tier));
-        let in_files = stores.flat_map(|store| store.files().into_keys()).map(|name| name.segment);
-        let in_memory = self.available_positions().into_keys().map(|stream| stream.segment);
-        in_files.chain(in_memory).map(|name| base_segment(&name).to_owned()).collect()
+        let stores = [Tier::Samples, Tier::Hours]
+            .into_iter()
+            .filter_map(|tier| self.store(tier));
+        let in_files = stores
+            .flat_map(|store| store.files().into_keys())
+            .map(|name| name.segment);
+        let in_memory = self
+            .available_positions()
+            .into_keys()
+            .map(|stream| stream.segment);
+        in_files
+            .chain(in_memory)
+            .map(|name| base_segment(&name).to_owned())
+            .collect()
     }
 }

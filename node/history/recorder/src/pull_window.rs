@@ -1,4 +1,5 @@
-//! Tracks the records from one node that wait for the writer, so that the next request need not wait for the next sync.
+//! Tracks the records from one node that wait for the writer, so that the next request need not
+//! wait for the next sync.
 
 use crate::recorder::Recorder;
 use bytes::Bytes;
@@ -8,7 +9,8 @@ use std::collections::VecDeque;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-/// Pulling waits while this many bytes are not on disk. They are about 200,000 samples, which the writer decodes in one round.
+/// Pulling waits while this many bytes are not on disk. They are about 200,000 samples, which the
+/// writer decodes in one round.
 const QUEUED_BYTES_MAX: usize = 1024 * 1024;
 
 struct QueuedPiece {
@@ -34,8 +36,8 @@ impl PullWindow {
         positions
     }
 
-    /// Queues a response, which may be empty, and waits while the window is full. Returns `false` if a piece could not be stored. Pulling
-    /// then continues from the stored positions.
+    /// Queues a response, which may be empty, and waits while the window is full. Returns `false`
+    /// if a piece could not be stored. Pulling then continues from the stored positions.
     pub async fn push(&mut self, recorder: &Recorder, records: Bytes) -> bool {
         if !self.remove_stored().await {
             return false;
@@ -47,7 +49,11 @@ impl PullWindow {
         }
         let is_readable = rest.is_empty();
         if !ends.is_empty() {
-            self.0.push_back(QueuedPiece { bytes: records.len(), ends, stored: recorder.queue_records(records) });
+            self.0.push_back(QueuedPiece {
+                bytes: records.len(),
+                ends,
+                stored: recorder.queue_records(records),
+            });
         }
         self.remove_stored().await && is_readable
     }
@@ -55,7 +61,9 @@ impl PullWindow {
     async fn remove_stored(&mut self) -> bool {
         loop {
             let is_full = self.0.iter().map(|piece| piece.bytes).sum::<usize>() >= QUEUED_BYTES_MAX;
-            let Some(oldest) = self.0.front_mut() else { return true };
+            let Some(oldest) = self.0.front_mut() else {
+                return true;
+            };
             let is_stored = match oldest.stored.try_recv() {
                 Err(TryRecvError::Empty) if is_full => (&mut oldest.stored).await.unwrap_or(false),
                 Err(TryRecvError::Empty) => return true,
@@ -78,17 +86,27 @@ mod tests {
 
     #[tokio::test]
     async fn pulls_run_ahead_of_the_disk_and_repeat_after_a_failed_write() {
-        let [mut owner, mut copy] = [(); 2].map(|()| TestNode::start(&SimulatedDisk::default(), 0).expect("an empty disk"));
+        let [mut owner, mut copy] =
+            [(); 2].map(|()| TestNode::start(&SimulatedDisk::default(), 0).expect("an empty disk"));
         let recording = owner.record(1, 0);
         record_seconds(&mut owner, &recording, 0..5);
         let mut window = PullWindow::default();
         for has_space in [false, true] {
             for number in 0..owner.recorder.positions()[&stream(1)] {
-                assert_eq!(window.advance(copy.recorder.positions_in([stream(1)]))[&stream(1)], number);
-                let (record, _) = owner.recorder.record_fragment(&stream(1), number, 0, u32::MAX).expect("a record");
+                assert_eq!(
+                    window.advance(copy.recorder.positions_in([stream(1)]))[&stream(1)],
+                    number
+                );
+                let (record, _) = owner
+                    .recorder
+                    .record_fragment(&stream(1), number, 0, u32::MAX)
+                    .expect("a record");
                 assert!(window.push(&copy.recorder, record).await);
             }
-            assert!(copy.recorder.positions().is_empty(), "no record is visible before it is on disk");
+            assert!(
+                copy.recorder.positions().is_empty(),
+                "no record is visible before it is on disk"
+            );
             copy.writer.round(at(6).0, at(6).1, has_space);
             assert_eq!(window.push(&copy.recorder, Bytes::new()).await, has_space);
         }

@@ -5,7 +5,9 @@ use labkeeper_history::files::{FileName, Tier, day_of};
 use labkeeper_history::gap::{Gap, GapReason};
 use labkeeper_history::head::Chunk;
 use labkeeper_history::import::import_segment;
-use labkeeper_history::query::{QueryContext, QueryResult, TagPart, build_result, build_setpoint_result};
+use labkeeper_history::query::{
+    QueryContext, QueryResult, TagPart, build_result, build_setpoint_result,
+};
 use labkeeper_history::rows::Rows;
 use labkeeper_history::series::Series;
 use labkeeper_history::span::{ChunkSpan, split_into_layers};
@@ -25,7 +27,8 @@ pub struct TooManyRows;
 pub struct QueryOptions {
     /// Maximum number of rows.
     pub rows_max: usize,
-    /// The interval to which the caller will downsample the result, in milliseconds. 0 means no downsampling.
+    /// The interval to which the caller will downsample the result, in milliseconds. 0 means no
+    /// downsampling.
     pub interval_ms: i64,
 }
 
@@ -39,19 +42,28 @@ enum ChunkSource {
 struct FileGone;
 
 fn rows<'p>(part: &'p TagPart<'_>) -> Vec<&'p Rows> {
-    part.pieces.iter().map(|piece| piece.rows.as_ref()).collect()
+    part.pieces
+        .iter()
+        .map(|piece| piece.rows.as_ref())
+        .collect()
 }
 
-/// Returns whether an import overlaps other data and either of them was read as rollups. Such a rollup would still include the samples that
-/// the import corrects.
+/// Returns whether an import overlaps other data and either of them was read as rollups. Such a
+/// rollup would still include the samples that the import corrects.
 fn import_overlaps_rollups([imported, recorded]: &[Vec<TagPart<'_>>; 2]) -> bool {
     let recorded_rows: Vec<&Rows> = recorded.iter().flat_map(rows).collect();
     let imported_rows: Vec<Vec<&Rows>> = imported.iter().map(rows).collect();
     imported_rows.iter().enumerate().any(|(index, part)| {
-        let others = imported_rows[index + 1..].iter().flatten().chain(&recorded_rows);
-        others
-            .copied()
-            .any(|other| part.iter().any(|rows| rows.max_rollup_interval_ms() + other.max_rollup_interval_ms() > 0 && rows.overlaps(other)))
+        let others = imported_rows[index + 1..]
+            .iter()
+            .flatten()
+            .chain(&recorded_rows);
+        others.copied().any(|other| {
+            part.iter().any(|rows| {
+                rows.max_rollup_interval_ms() + other.max_rollup_interval_ms() > 0
+                    && rows.overlaps(other)
+            })
+        })
     })
 }
 
@@ -63,14 +75,22 @@ impl ChunkSource {
         }
     }
 
-    /// Returns the sort key of the source. Among equal copies of a chunk the first source wins: the cheapest to read, and then the file
-    /// with the most chunks.
+    /// Returns the sort key of the source. Among equal copies of a chunk the first source wins: the
+    /// cheapest to read, and then the file with the most chunks.
     fn priority(&self, interval_ms: i64) -> (u8, Reverse<usize>) {
         match self {
-            Self::File(Tier::Hours, _, spans) => (if interval_ms >= HOUR_MS { 0 } else { 4 }, Reverse(spans.len())),
+            Self::File(Tier::Hours, _, spans) => (
+                if interval_ms >= HOUR_MS { 0 } else { 4 },
+                Reverse(spans.len()),
+            ),
             // A merged file has rollups, which must not be mixed with samples of the same interval.
-            Self::File(Tier::Samples, _, spans) if interval_ms >= FINE_ROLLUP_MS && spans.len() > 1 => (1, Reverse(spans.len())),
-            // Imports are not ordered by time. Reading a file that holds more imported chunks leaves fewer rows to sort.
+            Self::File(Tier::Samples, _, spans)
+                if interval_ms >= FINE_ROLLUP_MS && spans.len() > 1 =>
+            {
+                (1, Reverse(spans.len()))
+            }
+            // Imports are not ordered by time. Reading a file that holds more imported chunks
+            // leaves fewer rows to sort.
             Self::Memory(chunk) if chunk.span.is_imported() => (3, Reverse(1)),
             Self::Memory(_) => (2, Reverse(1)),
             Self::File(Tier::Samples, _, spans) => (3, Reverse(spans.len())),
@@ -88,8 +108,17 @@ pub(crate) struct SourceSet {
 
 impl SourceSet {
     pub(crate) fn scan(&self, allow_rollups: bool) -> SourceScan<'_> {
-        let files = self.files.iter().map(|(tier, name, file, selected)| (*tier, name, file.scanner(selected, allow_rollups))).collect();
-        SourceScan { chunks: &self.chunks, files }
+        let files = self
+            .files
+            .iter()
+            .map(|(tier, name, file, selected)| {
+                (*tier, name, file.scanner(selected, allow_rollups))
+            })
+            .collect();
+        SourceScan {
+            chunks: &self.chunks,
+            files,
+        }
     }
 }
 
@@ -109,31 +138,45 @@ impl<'f> SourceScan<'f> {
         to_ms: i64,
         rows_left: &mut usize,
     ) -> Option<Vec<TagPart<'f>>> {
-        let mut parts: Vec<TagPart<'_>> = self.chunks.iter().map(|chunk| TagPart::from_chunk(chunk, name)).collect();
+        let mut parts: Vec<TagPart<'_>> = self
+            .chunks
+            .iter()
+            .map(|chunk| TagPart::from_chunk(chunk, name))
+            .collect();
         let mut corrupt = vec![];
         for (number, (tier, file_name, file)) in self.files.iter_mut().enumerate() {
             match file.read_tag(name, from_ms, to_ms) {
                 Ok(part) => {
-                    *rows_left = rows_left.checked_sub(part.pieces.iter().map(|piece| piece.rows.len()).sum())?;
+                    *rows_left = rows_left
+                        .checked_sub(part.pieces.iter().map(|piece| piece.rows.len()).sum())?;
                     parts.push(part);
                 }
-                Err(error) => match recorder.store(*tier).filter(|_| error.kind() == io::ErrorKind::InvalidData) {
+                Err(error) => match recorder
+                    .store(*tier)
+                    .filter(|_| error.kind() == io::ErrorKind::InvalidData)
+                {
                     Some(store) => {
                         store.quarantine(file_name, &error);
                         corrupt.push(number);
                     }
-                    None => tracing::warn!(%error, name, "cannot read {file_name}; its data is missing from the result"),
+                    None => {
+                        tracing::warn!(%error, name, "cannot read {file_name}; its data is missing from the result")
+                    }
                 },
             }
         }
-        corrupt.into_iter().rev().for_each(|number| drop(self.files.remove(number)));
+        corrupt
+            .into_iter()
+            .rev()
+            .for_each(|number| drop(self.files.remove(number)));
         Some(parts)
     }
 }
 
 impl Recorder {
-    /// Returns the history of a tag or its setpoint for `from <= time < to`, in UTC milliseconds. It blocks while it reads and copies the
-    /// data, so do not call it on a thread that other tasks depend on.
+    /// Returns the history of a tag or its setpoint for `from <= time < to`, in UTC milliseconds.
+    /// It blocks while it reads and copies the data, so do not call it on a thread that other tasks
+    /// depend on.
     ///
     /// # Errors
     /// Returns [`TooManyRows`] if the result exceeds the row limit.
@@ -145,12 +188,19 @@ impl Recorder {
         context: &QueryContext,
         options: QueryOptions,
     ) -> Result<QueryResult, TooManyRows> {
-        self.query_many(std::slice::from_ref(series), from_ms, to_ms, context, options, |result| result)
-            .map(|mut results| results.remove(0))
+        self.query_many(
+            std::slice::from_ref(series),
+            from_ms,
+            to_ms,
+            context,
+            options,
+            |result| result,
+        )
+        .map(|mut results| results.remove(0))
     }
 
-    /// Queries several series of one segment, and reads each source only once. It is fastest if the series are sorted by name. `reduce`
-    /// converts each result before the next one is built.
+    /// Queries several series of one segment, and reads each source only once. It is fastest if the
+    /// series are sorted by name. `reduce` converts each result before the next one is built.
     ///
     /// # Errors
     /// Returns [`TooManyRows`] if any one result exceeds the row limit.
@@ -163,36 +213,63 @@ impl Recorder {
         options: QueryOptions,
         mut reduce: impl FnMut(QueryResult) -> T,
     ) -> Result<Vec<T>, TooManyRows> {
-        let Some(segment) = series.first().map(|series| series.tag.segment()) else { return Ok(vec![]) };
+        let Some(segment) = series.first().map(|series| series.tag.segment()) else {
+            return Ok(vec![]);
+        };
         let allow_rollups = options.interval_ms >= FINE_ROLLUP_MS;
-        let preferred = self.find_imported_and_recorded(segment, from_ms, to_ms, options.interval_ms);
-        // Hourly rollups and samples are in different files. The sample files are looked up only if they are needed.
+        let preferred =
+            self.find_imported_and_recorded(segment, from_ms, to_ms, options.interval_ms);
+        // Hourly rollups and samples are in different files. The sample files are looked up only if
+        // they are needed.
         let sample_sources = OnceCell::new();
         let has_samples = options.interval_ms < HOUR_MS;
         let exact_sources = || {
             if has_samples {
                 &preferred
             } else {
-                sample_sources.get_or_init(|| self.find_imported_and_recorded(segment, from_ms, to_ms, 0))
+                sample_sources
+                    .get_or_init(|| self.find_imported_and_recorded(segment, from_ms, to_ms, 0))
             }
         };
         let mut exact_scans = None;
-        let mut preferred_scans = preferred.each_ref().map(|sources| sources.scan(allow_rollups));
+        let mut preferred_scans = preferred
+            .each_ref()
+            .map(|sources| sources.scan(allow_rollups));
         let mut results = Vec::with_capacity(series.len());
         for series in series {
             let name = series.name();
-            let mut parts_by_kind = self.parts(&mut preferred_scans, &name, (from_ms, to_ms), options.rows_max)?;
+            let mut parts_by_kind = self.parts(
+                &mut preferred_scans,
+                &name,
+                (from_ms, to_ms),
+                options.rows_max,
+            )?;
             if allow_rollups && import_overlaps_rollups(&parts_by_kind) {
-                let exact_scans = exact_scans.get_or_insert_with(|| exact_sources().each_ref().map(|sources| sources.scan(false)));
-                parts_by_kind = self.parts(exact_scans, &name, (from_ms, to_ms), options.rows_max)?;
+                let exact_scans = exact_scans.get_or_insert_with(|| {
+                    exact_sources()
+                        .each_ref()
+                        .map(|sources| sources.scan(false))
+                });
+                parts_by_kind =
+                    self.parts(exact_scans, &name, (from_ms, to_ms), options.rows_max)?;
             }
             let parts = parts_by_kind.into_iter().flatten().collect();
-            let mut result = if series.is_setpoint { build_setpoint_result } else { build_result }(parts, from_ms, to_ms, context);
-            // Data that this node recorded and then lost will come from some other node, so the gap must not name this node as the source.
+            let mut result = if series.is_setpoint {
+                build_setpoint_result
+            } else {
+                build_result
+            }(parts, from_ms, to_ms, context);
+            // Data that this node recorded and then lost will come from some other node, so the gap
+            // must not name this node as the source.
             let names_this_node = |gap: &&mut Gap| {
-                gap.reason == GapReason::NotHere && gap.detail.strip_prefix("from ") == self.node_name.get().map(String::as_str)
+                gap.reason == GapReason::NotHere
+                    && gap.detail.strip_prefix("from ") == self.node_name.get().map(String::as_str)
             };
-            result.gaps.iter_mut().filter(names_this_node).for_each(|gap| gap.detail.clear());
+            result
+                .gaps
+                .iter_mut()
+                .filter(names_this_node)
+                .for_each(|gap| gap.detail.clear());
             if result.runs.iter().map(|run| run.rows.len()).sum::<usize>() > options.rows_max {
                 return Err(TooManyRows);
             }
@@ -212,7 +289,8 @@ impl Recorder {
         self.query_stored(series.tag.segment(), series, range_ms, context, options)
     }
 
-    /// Like [`Self::query`], but only for the data under one storage name, which is a segment or its imports.
+    /// Like [`Self::query`], but only for the data under one storage name, which is a segment or
+    /// its imports.
     pub(crate) fn query_stored(
         &self,
         storage_name: &str,
@@ -221,15 +299,32 @@ impl Recorder {
         context: &QueryContext,
         options: QueryOptions,
     ) -> Result<QueryResult, TooManyRows> {
-        let sources = self.find_sources(storage_name, (from_ms, to_ms), options.interval_ms, &|_| true);
-        let (mut scan, mut rows_left) = (sources.scan(options.interval_ms >= FINE_ROLLUP_MS), options.rows_max);
-        let parts = scan.parts(self, &series.name(), from_ms, to_ms, &mut rows_left).ok_or(TooManyRows)?;
-        let build = if series.is_setpoint { build_setpoint_result } else { build_result };
+        let sources =
+            self.find_sources(storage_name, (from_ms, to_ms), options.interval_ms, &|_| {
+                true
+            });
+        let (mut scan, mut rows_left) = (
+            sources.scan(options.interval_ms >= FINE_ROLLUP_MS),
+            options.rows_max,
+        );
+        let parts = scan
+            .parts(self, &series.name(), from_ms, to_ms, &mut rows_left)
+            .ok_or(TooManyRows)?;
+        let build = if series.is_setpoint {
+            build_setpoint_result
+        } else {
+            build_result
+        };
         Ok(build(parts, from_ms, to_ms, context))
     }
 
     /// Returns whether a segment may have imported samples in a time range.
-    pub(crate) fn has_imports(&self, segment: &str, range_ms: (i64, i64), interval_ms: i64) -> bool {
+    pub(crate) fn has_imports(
+        &self,
+        segment: &str,
+        range_ms: (i64, i64),
+        interval_ms: i64,
+    ) -> bool {
         let sources = self.find_sources(&import_segment(segment), range_ms, interval_ms, &|_| true);
         !sources.chunks.is_empty() || !sources.files.is_empty()
     }
@@ -243,18 +338,28 @@ impl Recorder {
         mut rows_left: usize,
     ) -> Result<[Vec<TagPart<'f>>; 2], TooManyRows> {
         let [imported, recorded] = scans;
-        let mut parts = |scan: &mut SourceScan<'f>| scan.parts(self, name, from_ms, to_ms, &mut rows_left).ok_or(TooManyRows);
+        let mut parts = |scan: &mut SourceScan<'f>| {
+            scan.parts(self, name, from_ms, to_ms, &mut rows_left)
+                .ok_or(TooManyRows)
+        };
         Ok([parts(imported)?, parts(recorded)?])
     }
 
     /// Returns the cheapest sources of a segment's imported and recorded data.
-    fn find_imported_and_recorded(&self, segment: &str, from_ms: i64, to_ms: i64, interval_ms: i64) -> [SourceSet; 2] {
-        [import_segment(segment), segment.to_owned()]
-            .map(|storage_name| self.find_sources(&storage_name, (from_ms, to_ms), interval_ms, &|_| true))
+    fn find_imported_and_recorded(
+        &self,
+        segment: &str,
+        from_ms: i64,
+        to_ms: i64,
+        interval_ms: i64,
+    ) -> [SourceSet; 2] {
+        [import_segment(segment), segment.to_owned()].map(|storage_name| {
+            self.find_sources(&storage_name, (from_ms, to_ms), interval_ms, &|_| true)
+        })
     }
 
-    /// Returns the sources of a segment for a time range, with each wanted chunk selected once. Retries if a file disappears in the
-    /// meantime.
+    /// Returns the sources of a segment for a time range, with each wanted chunk selected once.
+    /// Retries if a file disappears in the meantime.
     pub(crate) fn find_sources(
         &self,
         segment: &str,
@@ -278,8 +383,14 @@ impl Recorder {
     ) -> Result<SourceSet, FileGone> {
         let (mut sources, complete_since): (Vec<ChunkSource>, _) = {
             let head = self.head.read();
-            let chunks = head.chunks(segment).into_iter().flat_map(|chunks| chunks.values().cloned());
-            (chunks.map(ChunkSource::Memory).collect(), head.complete_since(segment))
+            let chunks = head
+                .chunks(segment)
+                .into_iter()
+                .flat_map(|chunks| chunks.values().cloned());
+            (
+                chunks.map(ChunkSource::Memory).collect(),
+                head.complete_since(segment),
+            )
         };
         if complete_since.is_none_or(|since| since > from_ms) {
             sources.extend(self.files_of(segment, from_ms, to_ms)?);
@@ -289,7 +400,10 @@ impl Recorder {
         let mut source_set = SourceSet::default();
         for (source, mut layers) in sources.into_iter().zip(layers) {
             for selected in &mut layers {
-                selected.iter_mut().zip(source.spans()).for_each(|(is_selected, span)| *is_selected &= is_wanted(span));
+                selected
+                    .iter_mut()
+                    .zip(source.spans())
+                    .for_each(|(is_selected, span)| *is_selected &= is_wanted(span));
             }
             layers.retain(|selected| selected.contains(&true));
             if layers.is_empty() {
@@ -299,27 +413,43 @@ impl Recorder {
                 ChunkSource::Memory(chunk) => source_set.chunks.push(chunk),
                 ChunkSource::File(tier, file, _) => match self.open(tier, &file) {
                     Ok(None) => return Err(FileGone),
-                    Ok(Some(reader)) => {
-                        source_set.files.extend(layers.into_iter().map(|selected| (tier, file.clone(), reader.clone(), selected)))
+                    Ok(Some(reader)) => source_set.files.extend(
+                        layers
+                            .into_iter()
+                            .map(|selected| (tier, file.clone(), reader.clone(), selected)),
+                    ),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot read {file}; its data is missing from the result")
                     }
-                    Err(error) => tracing::warn!(%error, "cannot read {file}; its data is missing from the result"),
                 },
             }
         }
         Ok(source_set)
     }
 
-    /// Returns whether the retained history contains the series. Reads file footers until it finds the series.
+    /// Returns whether the retained history contains the series. Reads file footers until it finds
+    /// the series.
     #[must_use]
     pub fn has_history(&self, series: &Series) -> bool {
         let (segment, name) = (series.tag.segment(), series.name());
         let has_series = |file: Arc<HistoryFile>| file.footer().tags().any(|line| line.tag == name);
         let is_stored_under = |segment: &str| {
-            let is_in_memory =
-                self.head.read().chunks(segment).is_some_and(|chunks| chunks.values().any(|chunk| chunk.tag_header(&name).is_some()));
+            let is_in_memory = self.head.read().chunks(segment).is_some_and(|chunks| {
+                chunks
+                    .values()
+                    .any(|chunk| chunk.tag_header(&name).is_some())
+            });
             let is_in_files = |tier| {
-                let names = self.store(tier).map(|store| store.files_for_days(segment, i64::MIN, i64::MAX)).unwrap_or_default();
-                names.into_iter().rev().any(|file| self.open(tier, &file).ok().flatten().is_some_and(has_series))
+                let names = self
+                    .store(tier)
+                    .map(|store| store.files_for_days(segment, i64::MIN, i64::MAX))
+                    .unwrap_or_default();
+                names.into_iter().rev().any(|file| {
+                    self.open(tier, &file)
+                        .ok()
+                        .flatten()
+                        .is_some_and(has_series)
+                })
             };
             is_in_memory || is_in_files(Tier::Samples) || is_in_files(Tier::Hours)
         };
@@ -327,15 +457,28 @@ impl Recorder {
     }
 
     /// Returns the files that may hold data for the time range.
-    fn files_of(&self, segment: &str, from_ms: i64, to_ms: i64) -> Result<Vec<ChunkSource>, FileGone> {
+    fn files_of(
+        &self,
+        segment: &str,
+        from_ms: i64,
+        to_ms: i64,
+    ) -> Result<Vec<ChunkSource>, FileGone> {
         let mut sources = vec![];
         for tier in [Tier::Samples, Tier::Hours] {
-            let Some(store) = self.store(tier) else { continue };
+            let Some(store) = self.store(tier) else {
+                continue;
+            };
             // A file may contain the last second of the previous day.
-            for name in store.files_for_days(segment, day_of(from_ms), day_of(to_ms).saturating_add(1)) {
+            for name in
+                store.files_for_days(segment, day_of(from_ms), day_of(to_ms).saturating_add(1))
+            {
                 match store.spans(&name) {
-                    Ok(spans) => sources.push(ChunkSource::File(tier, name, spans.ok_or(FileGone)?)),
-                    Err(error) => tracing::warn!(%error, "cannot read {name}; its data is missing from the result"),
+                    Ok(spans) => {
+                        sources.push(ChunkSource::File(tier, name, spans.ok_or(FileGone)?))
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot read {name}; its data is missing from the result")
+                    }
                 }
             }
         }

@@ -1,4 +1,5 @@
-//! The state that the writer shares with all other tasks: the stream buffers, the head, and the queues of replicated records and imports.
+//! The state that the writer shares with all other tasks: the stream buffers, the head, and the
+//! queues of replicated records and imports.
 
 use crate::file_store::FileStore;
 use crate::import::PendingImport;
@@ -22,8 +23,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, oneshot, watch};
 
-/// Replicated records are written with the next regular round. If at least this many bytes arrive together, the node is catching up, and
-/// they are written at once.
+/// Replicated records are written with the next regular round. If at least this many bytes arrive
+/// together, the node is catching up, and they are written at once.
 const URGENT_BYTES: usize = 256 * 1024;
 
 /// A node's recorder. It accepts readings from the start, and stores them once its writer runs.
@@ -79,33 +80,60 @@ impl Recorder {
         self.runs.get().cloned()
     }
 
-    /// Starts recording a segment that this node controls. `cause` is the human-readable reason why it became the owner. It is shown on the
-    /// preceding gap.
+    /// Starts recording a segment that this node controls. `cause` is the human-readable reason why
+    /// it became the owner. It is shown on the preceding gap.
     #[must_use]
-    pub fn record(&self, stream: StreamId, node: &str, cause: &str, site: &Arc<SiteSpec>, now: Moment) -> Recording {
+    pub fn record(
+        &self,
+        stream: StreamId,
+        node: &str,
+        cause: &str,
+        site: &Arc<SiteSpec>,
+        now: Moment,
+    ) -> Recording {
         self.node_name.get_or_init(|| node.to_owned());
         self.recorded.lock().insert(stream.segment.clone());
-        self.register(Recording::new(stream, node, cause, site.clone(), now, self.total_buffered.clone()))
+        self.register(Recording::new(
+            stream,
+            node,
+            cause,
+            site.clone(),
+            now,
+            self.total_buffered.clone(),
+        ))
     }
 
-    /// Continues a recording without a gap after the segment's tags have changed. The inputs of the remaining tags stay valid.
+    /// Continues a recording without a gap after the segment's tags have changed. The inputs of the
+    /// remaining tags stay valid.
     #[must_use]
-    pub fn continue_recording(&self, previous: &Recording, site: &Arc<SiteSpec>, now: Moment) -> Recording {
+    pub fn continue_recording(
+        &self,
+        previous: &Recording,
+        site: &Arc<SiteSpec>,
+        now: Moment,
+    ) -> Recording {
         self.register(previous.successor(site, now))
     }
 
     fn register(&self, recording: Recording) -> Recording {
         let mut buffers = self.buffers.lock();
-        // End any earlier recording under the same epoch, because the tags may now have different numbers.
-        buffers.iter().filter(|buffer| buffer.stream == recording.buffer().stream).for_each(|buffer| buffer.end());
+        // End any earlier recording under the same epoch, because the tags may now have different
+        // numbers.
+        buffers
+            .iter()
+            .filter(|buffer| buffer.stream == recording.buffer().stream)
+            .for_each(|buffer| buffer.end());
         buffers.push(recording.buffer().clone());
         recording
     }
 
-    /// Returns this node's position in each stream. Evicted streams are included, so that they are not pulled again.
+    /// Returns this node's position in each stream. Evicted streams are included, so that they are
+    /// not pulled again.
     #[must_use]
     pub fn positions(&self) -> Positions {
-        self.open_head().map(|head| head.expected().clone()).unwrap_or_default()
+        self.open_head()
+            .map(|head| head.expected().clone())
+            .unwrap_or_default()
     }
 
     /// Returns this node's position in each of these streams. It is 0 in an unknown stream.
@@ -113,24 +141,31 @@ impl Recorder {
     pub fn positions_in(&self, streams: impl IntoIterator<Item = StreamId>) -> Positions {
         let head = self.open_head();
         let with_position = |stream: StreamId| {
-            let next = head.as_ref().and_then(|head| head.expected().get(&stream).copied());
+            let next = head
+                .as_ref()
+                .and_then(|head| head.expected().get(&stream).copied());
             (stream, next.unwrap_or(0))
         };
         streams.into_iter().map(with_position).collect()
     }
 
-    /// Returns the head once the journal is replayed. The replay holds the lock while it reads a disk that may hang.
+    /// Returns the head once the journal is replayed. The replay holds the lock while it reads a
+    /// disk that may hang.
     fn open_head(&self) -> Option<RwLockReadGuard<'_, Head>> {
-        self.is_open.load(Ordering::Relaxed).then(|| self.head.read())
+        self.is_open
+            .load(Ordering::Relaxed)
+            .then(|| self.head.read())
     }
 
-    /// Returns whether queries see all data on this node's disk. They do not while the node is starting.
+    /// Returns whether queries see all data on this node's disk. They do not while the node is
+    /// starting.
     #[must_use]
     pub fn is_readable(&self) -> bool {
         self.is_open.load(Ordering::Relaxed) && self.stores.read().is_some()
     }
 
-    /// Returns whether samples are currently being lost because the disk is full or cannot be written.
+    /// Returns whether samples are currently being lost because the disk is full or cannot be
+    /// written.
     #[must_use]
     pub fn is_write_failing(&self) -> bool {
         self.is_write_failing.load(Ordering::Relaxed)
@@ -139,52 +174,85 @@ impl Recorder {
     /// Returns the positions of the streams that other nodes can pull from this node.
     #[must_use]
     pub fn available_positions(&self) -> Positions {
-        let Some(head) = self.open_head() else { return Positions::default() };
-        head.available_positions().map(|(stream, next)| (stream.clone(), next)).collect()
+        let Some(head) = self.open_head() else {
+            return Positions::default();
+        };
+        head.available_positions()
+            .map(|(stream, next)| (stream.clone(), next))
+            .collect()
     }
 
-    /// Queues encoded records from another node. The receiver gets `true` once they are on disk, and `false` if earlier records are missing
-    /// or the write fails.
+    /// Queues encoded records from another node. The receiver gets `true` once they are on disk,
+    /// and `false` if earlier records are missing or the write fails.
     pub(crate) fn queue_records(&self, records: Bytes) -> oneshot::Receiver<bool> {
         let is_urgent = records.len() >= URGENT_BYTES;
         let (reply, receiver) = oneshot::channel();
-        self.arrivals.lock().push(ReplicatedRecords { records, reply });
+        self.arrivals
+            .lock()
+            .push(ReplicatedRecords { records, reply });
         if is_urgent {
             self.urgent.notify_one();
         }
         receiver
     }
 
-    /// Returns the encoded records of a stream from number `from` on, as many as fit into `bytes_max`.
+    /// Returns the encoded records of a stream from number `from` on, as many as fit into
+    /// `bytes_max`.
     ///
     /// # Errors
     /// Returns an I/O error.
     pub fn records(&self, stream: &StreamId, from: u64, bytes_max: usize) -> io::Result<Bytes> {
         let mut remaining = Some(bytes_max);
         let mut fits = |location: &RecordLocation| {
-            remaining = remaining.and_then(|remaining| remaining.checked_sub(location.length as usize));
+            remaining =
+                remaining.and_then(|remaining| remaining.checked_sub(location.length as usize));
             remaining.is_some()
         };
-        let locations: Vec<RecordLocation> = self.head.read().locations(stream, from).take_while(|location| fits(location)).collect();
+        let locations: Vec<RecordLocation> = self
+            .head
+            .read()
+            .locations(stream, from)
+            .take_while(|location| fits(location))
+            .collect();
         let mut records = BytesMut::new();
         for location in locations {
-            let Some(bytes) = journal::read(&self.files, location)? else { break };
+            let Some(bytes) = journal::read(&self.files, location)? else {
+                break;
+            };
             records.extend_from_slice(&bytes);
         }
         Ok(records.freeze())
     }
 
-    /// Returns part of the first available record from number `from` on: at most `bytes_max` bytes after `skip_bytes`. Also returns the
-    /// number of bytes that remain.
+    /// Returns part of the first available record from number `from` on: at most `bytes_max` bytes
+    /// after `skip_bytes`. Also returns the number of bytes that remain.
     ///
     /// # Errors
     /// Returns an I/O error.
-    pub fn record_fragment(&self, stream: &StreamId, from: u64, skip_bytes: u32, bytes_max: u32) -> io::Result<(Bytes, u32)> {
+    pub fn record_fragment(
+        &self,
+        stream: &StreamId,
+        from: u64,
+        skip_bytes: u32,
+        bytes_max: u32,
+    ) -> io::Result<(Bytes, u32)> {
         let first = self.head.read().locations(stream, from).next();
-        let Some(record) = first.filter(|location| location.length > skip_bytes) else { return Ok((Bytes::new(), 0)) };
+        let Some(record) = first.filter(|location| location.length > skip_bytes) else {
+            return Ok((Bytes::new(), 0));
+        };
         let length = (record.length - skip_bytes).min(bytes_max);
-        let part = journal::read(&self.files, RecordLocation { offset: record.offset + skip_bytes, length, ..record })?;
-        Ok((part.unwrap_or_default(), record.length - skip_bytes - length))
+        let part = journal::read(
+            &self.files,
+            RecordLocation {
+                offset: record.offset + skip_bytes,
+                length,
+                ..record
+            },
+        )?;
+        Ok((
+            part.unwrap_or_default(),
+            record.length - skip_bytes - length,
+        ))
     }
 
     /// Wakes the tasks that are waiting for new data.

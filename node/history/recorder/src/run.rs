@@ -1,4 +1,5 @@
-//! The recorder's tasks. They run the writer once per second and the compactor in parallel, on threads that may block on the disk.
+//! The recorder's tasks. They run the writer once per second and the compactor in parallel, on
+//! threads that may block on the disk.
 
 use crate::compactor::{Compactor, Retention};
 use crate::folder;
@@ -23,12 +24,13 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-/// How often buffered data is written and synced. Each sync writes a page or two, which is 4 kB/s on an idle site. Ten syncs per second
-/// would write more than the Raft log does. After a power cut, a segment's owner loses this much history, in addition to the two seconds in
-/// which the segment has no owner.
+/// How often buffered data is written and synced. Each sync writes a page or two, which is 4 kB/s
+/// on an idle site. Ten syncs per second would write more than the Raft log does. After a power
+/// cut, a segment's owner loses this much history, in addition to the two seconds in which the
+/// segment has no owner.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
-/// Minimum time between two rounds while megabytes of replicated records arrive. It does not apply to imports, because an importer already
-/// waits for each response.
+/// Minimum time between two rounds while megabytes of replicated records arrive. It does not apply
+/// to imports, because an importer already waits for each response.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
 /// The retry interval if the directory cannot be opened.
 const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,20 +57,30 @@ pub struct RecorderConfig {
 ///
 /// # Errors
 /// Fails if the writer has panicked. A new writer continues from the data on disk.
-pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &CancellationToken) -> Result<(), JoinError> {
+pub async fn run(
+    recorder: Arc<Recorder>,
+    config: RecorderConfig,
+    stop: &CancellationToken,
+) -> Result<(), JoinError> {
     let path = config.path.clone();
     let open = async {
         loop {
             match open(&recorder, &config).await {
                 Ok(opened) => return opened,
-                Err(error) => tracing::warn!(%error, "history is not being recorded: cannot open {}", path.display()),
+                Err(error) => {
+                    tracing::warn!(%error, "history is not being recorded: cannot open {}", path.display())
+                }
             }
             sleep(OPEN_RETRY_INTERVAL).await;
         }
     };
-    let Some((writer, files)) = stop.run_until_cancelled(open).await else { return Ok(()) };
-    let _runs_task = AbortOnDropHandle::new(tokio::spawn(open_runs(recorder.clone(), path.join("runs"))));
-    let _compactor_task = AbortOnDropHandle::new(tokio::spawn(run_compactor(recorder.clone(), files, config)));
+    let Some((writer, files)) = stop.run_until_cancelled(open).await else {
+        return Ok(());
+    };
+    let _runs_task =
+        AbortOnDropHandle::new(tokio::spawn(open_runs(recorder.clone(), path.join("runs"))));
+    let _compactor_task =
+        AbortOnDropHandle::new(tokio::spawn(run_compactor(recorder.clone(), files, config)));
     let _stall_task = AbortOnDropHandle::new(tokio::spawn(run_stall_detector(recorder.clone())));
     let mut unwritten_age = writer.unwritten_age();
     let (rounds, requests) = mpsc::channel(1);
@@ -76,7 +88,9 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
     let mut was_full = false;
     loop {
         let started = Instant::now();
-        let interval = WRITE_INTERVAL.saturating_sub(unwritten_age).max(ROUND_PAUSE);
+        let interval = WRITE_INTERVAL
+            .saturating_sub(unwritten_age)
+            .max(ROUND_PAUSE);
         let is_stopping = tokio::select! {
             biased;
             () = stop.cancelled() => true,
@@ -87,7 +101,10 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
         let dir = path.clone();
         let has_space = spawn_blocking(move || HISTORY_DISK.call(|| has_free_space(&dir))).await?;
         if !has_space && !was_full {
-            tracing::warn!("less than 2 GiB are free on the disk of {}: history recording is paused until space is freed", path.display());
+            tracing::warn!(
+                "less than 2 GiB are free on the disk of {}: history recording is paused until space is freed",
+                path.display()
+            );
         }
         was_full = !has_space;
         // Detect a stall before writing any sample that was taken after it.
@@ -99,7 +116,10 @@ pub async fn run(recorder: Arc<Recorder>, config: RecorderConfig, stop: &Cancell
             Ok(age) if !is_stopping => unwritten_age = age,
             _ => break,
         }
-        if timeout(ROUND_PAUSE, recorder.urgent_import.notified()).await.is_ok() {
+        if timeout(ROUND_PAUSE, recorder.urgent_import.notified())
+            .await
+            .is_ok()
+        {
             // Restore the notification, so that the next round starts at once.
             recorder.urgent_import.notify_one();
         }
@@ -115,8 +135,8 @@ struct Round {
     done: oneshot::Sender<Duration>,
 }
 
-/// Runs all rounds on one thread. A round needs several buffers for its samples, and the allocator keeps their memory for each thread that
-/// has run one.
+/// Runs all rounds on one thread. A round needs several buffers for its samples, and the allocator
+/// keeps their memory for each thread that has run one.
 fn write_rounds(mut writer: JournalWriter, mut requests: mpsc::Receiver<Round>) {
     while let Some(Round { has_space, done }) = requests.blocking_recv() {
         HISTORY_DISK.call(|| writer.round(clock::boot(), clock::now(), has_space));
@@ -132,11 +152,18 @@ async fn run_stall_detector(recorder: Arc<Recorder>) {
     }
 }
 
-async fn open(recorder: &Arc<Recorder>, config: &RecorderConfig) -> io::Result<(JournalWriter, [Directory; 2])> {
+async fn open(
+    recorder: &Arc<Recorder>,
+    config: &RecorderConfig,
+) -> io::Result<(JournalWriter, [Directory; 2])> {
     let (recorder, config) = (recorder.clone(), config.clone());
     let open = move || {
-        let [journal, samples, hours] = HISTORY_DISK.call(|| folder::open(&config.path, &config.site))?;
-        Ok((JournalWriter::open(recorder, Box::new(journal), clock::boot(), clock::now())?, [samples, hours]))
+        let [journal, samples, hours] =
+            HISTORY_DISK.call(|| folder::open(&config.path, &config.site))?;
+        Ok((
+            JournalWriter::open(recorder, Box::new(journal), clock::boot(), clock::now())?,
+            [samples, hours],
+        ))
     };
     spawn_blocking(open).await.map_err(io::Error::other)?
 }
@@ -145,7 +172,11 @@ async fn open(recorder: &Arc<Recorder>, config: &RecorderConfig) -> io::Result<(
 async fn open_runs(recorder: Arc<Recorder>, path: PathBuf) {
     while recorder.runs.get().is_none() {
         let (folder, first_change) = (path.clone(), clock::host_time().0.unsigned_abs());
-        match spawn_blocking(move || RunStore::open(folder, first_change)).await.map_err(io::Error::other).flatten() {
+        match spawn_blocking(move || RunStore::open(folder, first_change))
+            .await
+            .map_err(io::Error::other)
+            .flatten()
+        {
             Ok(store) => drop(recorder.runs.set(Arc::new(store))),
             Err(error) => {
                 tracing::warn!(%error, "the rows of runs cannot be stored: cannot open {}", path.display());
@@ -160,14 +191,31 @@ async fn run_compactor(recorder: Arc<Recorder>, files: [Directory; 2], config: R
     let shared = recorder.clone();
     let mut open = None::<Arc<(Compactor, Mutex<RetentionClock>)>>;
     loop {
-        let (recorder, files, config, compactor) = (recorder.clone(), files.clone(), config.clone(), open.clone());
+        let (recorder, files, config, compactor) = (
+            recorder.clone(),
+            files.clone(),
+            config.clone(),
+            open.clone(),
+        );
         let round = move || {
             let compactor = match compactor {
                 Some(compactor) => compactor,
                 None => {
-                    let compactor = Compactor::open(recorder.clone(), files.map(|folder| Box::new(folder) as Box<dyn Folder>))?;
-                    let newest_day = recorder.store(Tier::Samples).and_then(|store| store.files().keys().map(|name| name.day).max());
-                    Arc::new((compactor, Mutex::new(RetentionClock::open(&config.path, newest_day, clock::boot()))))
+                    let compactor = Compactor::open(
+                        recorder.clone(),
+                        files.map(|folder| Box::new(folder) as Box<dyn Folder>),
+                    )?;
+                    let newest_day = recorder
+                        .store(Tier::Samples)
+                        .and_then(|store| store.files().keys().map(|name| name.day).max());
+                    Arc::new((
+                        compactor,
+                        Mutex::new(RetentionClock::open(
+                            &config.path,
+                            newest_day,
+                            clock::boot(),
+                        )),
+                    ))
                 }
             };
             let result = compact_once(&recorder, &compactor.0, &mut compactor.1.lock(), &config);
@@ -189,28 +237,49 @@ async fn run_compactor(recorder: Arc<Recorder>, files: [Directory; 2], config: R
     }
 }
 
-/// Runs one round of the compactor. The retention period is extended by the time that the retention clock does not trust yet.
-fn compact_once(recorder: &Recorder, compactor: &Compactor, retention: &mut RetentionClock, config: &RecorderConfig) -> io::Result<()> {
+/// Runs one round of the compactor. The retention period is extended by the time that the retention
+/// clock does not trust yet.
+fn compact_once(
+    recorder: &Recorder,
+    compactor: &Compactor,
+    retention: &mut RetentionClock,
+    config: &RecorderConfig,
+) -> io::Result<()> {
     let now_ms = clock::now().as_millis();
     let before_ms = retention.trusted_ms();
     // Either the site's time or this host's clock may be ahead, so the earlier one is used.
     let trusted_ms = retention.advance(clock::boot(), now_ms.min(clock::host_time().as_millis()));
-    if let Some(store) = recorder.store(Tier::Samples).filter(|_| day_of(trusted_ms) < day_of(before_ms)) {
-        // Days that expired because of a wrong clock are accepted again, from other nodes and from imports.
+    if let Some(store) = recorder
+        .store(Tier::Samples)
+        .filter(|_| day_of(trusted_ms) < day_of(before_ms))
+    {
+        // Days that expired because of a wrong clock are accepted again, from other nodes and from
+        // imports.
         store.oldest_day.store(i64::MIN, Ordering::Relaxed);
     }
-    let period = config.retention.saturating_add(Duration::from_millis(now_ms.abs_diff(trusted_ms)));
-    let limits = Retention { period, bytes_max: config.bytes_max.unwrap_or_else(|| half_of_the_disk(&config.path)) };
+    let period = config
+        .retention
+        .saturating_add(Duration::from_millis(now_ms.abs_diff(trusted_ms)));
+    let limits = Retention {
+        period,
+        bytes_max: config
+            .bytes_max
+            .unwrap_or_else(|| half_of_the_disk(&config.path)),
+    };
     let has_space = has_free_space(&config.path);
     compactor.round(now_ms, limits, has_space)?;
     if has_space { retention.save() } else { Ok(()) }
 }
 
 fn half_of_the_disk(path: &Path) -> u64 {
-    rustix::fs::statvfs(path).map_or(u64::MAX, |disk| disk.f_blocks.saturating_mul(disk.f_frsize) / 2)
+    rustix::fs::statvfs(path).map_or(u64::MAX, |disk| {
+        disk.f_blocks.saturating_mul(disk.f_frsize) / 2
+    })
 }
 
 /// Returns true if the free space cannot be determined, so that the write is attempted.
 pub(crate) fn has_free_space(path: &Path) -> bool {
-    rustix::fs::statvfs(path).map_or(true, |disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= FREE_BYTES_MIN)
+    rustix::fs::statvfs(path).map_or(true, |disk| {
+        disk.f_bavail.saturating_mul(disk.f_frsize) >= FREE_BYTES_MIN
+    })
 }

@@ -1,4 +1,5 @@
-//! Stores the files of runs in the folder `runs` of the history directory. Their names are kept in memory, and are the only index.
+//! Stores the files of runs in the folder `runs` of the history directory. Their names are kept in
+//! memory, and are the only index.
 //!
 //! Every method that touches the disk blocks.
 
@@ -16,7 +17,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The file with the id of the cluster whose records were last compared with the files. A restore changes that id.
+/// The file with the id of the cluster whose records were last compared with the files. A restore
+/// changes that id.
 const CLUSTER_FILE: &str = "CLUSTER";
 /// The folder for the files of runs that a restored site does not know.
 const UNLISTED_FOLDER: &str = "unlisted";
@@ -43,8 +45,12 @@ impl Index {
 
     /// Returns whether the file was listed.
     fn remove(&mut self, file: &RunFile) -> bool {
-        let Some((files, change)) = self.runs.get_mut(&file.run) else { return false };
-        let Some(place) = files.iter().position(|other| other == file) else { return false };
+        let Some((files, change)) = self.runs.get_mut(&file.run) else {
+            return false;
+        };
+        let Some(place) = files.iter().position(|other| other == file) else {
+            return false;
+        };
         files.swap_remove(place);
         if files.is_empty() {
             self.changes.remove(change);
@@ -64,27 +70,45 @@ pub struct RunStore {
 }
 
 impl RunStore {
-    /// Opens the folder. Changes are numbered from `first_change`, which must exceed the numbers of an earlier process.
+    /// Opens the folder. Changes are numbered from `first_change`, which must exceed the numbers of
+    /// an earlier process.
     ///
     /// # Errors
     /// Returns an I/O error.
     pub fn open(path: PathBuf, first_change: u64) -> io::Result<Self> {
         files::create_dir(&path)?;
-        let mut index = Index { last_change: first_change, ..Index::default() };
+        let mut index = Index {
+            last_change: first_change,
+            ..Index::default()
+        };
         for entry in fs::read_dir(&path)? {
             let entry = entry?;
             if let Some(file) = entry.file_name().to_str().and_then(RunFile::parse) {
                 index.add(file);
-            } else if entry.path().extension().is_some_and(|extension| extension == "tmp") {
+            } else if entry
+                .path()
+                .extension()
+                .is_some_and(|extension| extension == "tmp")
+            {
                 fs::remove_file(entry.path())?;
             }
         }
-        Ok(Self { path, index: Mutex::new(index), writing: Default::default(), losses: AtomicU64::new(0) })
+        Ok(Self {
+            path,
+            index: Mutex::new(index),
+            writing: Default::default(),
+            losses: AtomicU64::new(0),
+        })
     }
 
     #[must_use]
     pub fn files(&self, run: RunKey) -> Vec<RunFile> {
-        self.index.lock().runs.get(&run).map(|(files, _)| files.clone()).unwrap_or_default()
+        self.index
+            .lock()
+            .runs
+            .get(&run)
+            .map(|(files, _)| files.clone())
+            .unwrap_or_default()
     }
 
     #[must_use]
@@ -92,10 +116,17 @@ impl RunStore {
         self.index.lock().runs.keys().copied().collect()
     }
 
-    /// Returns up to `limit` runs that have gained a file after the change `since`, each with the number of its last change.
+    /// Returns up to `limit` runs that have gained a file after the change `since`, each with the
+    /// number of its last change.
     #[must_use]
     pub fn changed(&self, since: u64, limit: usize) -> Vec<(u64, RunKey)> {
-        self.index.lock().changes.range(since.saturating_add(1)..).take(limit).map(|(change, run)| (*change, *run)).collect()
+        self.index
+            .lock()
+            .changes
+            .range(since.saturating_add(1)..)
+            .take(limit)
+            .map(|(change, run)| (*change, *run))
+            .collect()
     }
 
     /// Returns the number of files that were found damaged or missing.
@@ -118,11 +149,16 @@ impl RunStore {
             return Err(damaged(file));
         }
         if !self.has_free_space() {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, format!("less than 2 GiB are free under {}", self.path.display())));
+            return Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                format!("less than 2 GiB are free under {}", self.path.display()),
+            ));
         }
-        let _writing = self.writing[usize::from(file.run.id.to_le_bytes()[0]) % self.writing.len()].lock();
+        let _writing =
+            self.writing[usize::from(file.run.id.to_le_bytes()[0]) % self.writing.len()].lock();
         let path = self.path_of(file);
-        files::write(&path, &[bytes]).inspect_err(|_| drop(fs::remove_file(path.with_extension("tmp"))))?;
+        files::write(&path, &[bytes])
+            .inspect_err(|_| drop(fs::remove_file(path.with_extension("tmp"))))?;
         self.index.lock().add(file.clone());
         Ok(())
     }
@@ -131,9 +167,25 @@ impl RunStore {
     ///
     /// # Errors
     /// See [`Self::put`].
-    pub fn put_rows(&self, run: RunKey, attempt: u32, first: u64, table: &Table, position: &str) -> io::Result<RunFile> {
+    pub fn put_rows(
+        &self,
+        run: RunKey,
+        attempt: u32,
+        first: u64,
+        table: &Table,
+        position: &str,
+    ) -> io::Result<RunFile> {
         let bytes = write_run_rows(table, position)?;
-        let file = RunFile::new(run, Content::Rows { attempt, first, end: first + table.rows() as u64 }, table.bytes(), &bytes);
+        let file = RunFile::new(
+            run,
+            Content::Rows {
+                attempt,
+                first,
+                end: first + table.rows() as u64,
+            },
+            table.bytes(),
+            &bytes,
+        );
         self.put(&file, &bytes).map(|()| file)
     }
 
@@ -157,23 +209,35 @@ impl RunStore {
         Err(error)
     }
 
-    /// Reads up to `bytes_max` bytes at `offset`. Also returns the file's size. The first part verifies the whole file.
+    /// Reads up to `bytes_max` bytes at `offset`. Also returns the file's size. The first part
+    /// verifies the whole file.
     ///
     /// # Errors
     /// See [`Self::read`].
-    pub fn read_part(&self, file: &RunFile, offset: u64, bytes_max: u32) -> io::Result<(Vec<u8>, u64)> {
+    pub fn read_part(
+        &self,
+        file: &RunFile,
+        offset: u64,
+        bytes_max: u32,
+    ) -> io::Result<(Vec<u8>, u64)> {
         if offset == 0 {
             self.read(file)?;
         }
         let opened = File::open(self.path_of(file))?;
         let size = opened.metadata()?.len();
-        let mut part = vec![0; u32::try_from(size.saturating_sub(offset)).unwrap_or(u32::MAX).min(bytes_max) as usize];
+        let mut part = vec![
+            0;
+            u32::try_from(size.saturating_sub(offset))
+                .unwrap_or(u32::MAX)
+                .min(bytes_max) as usize
+        ];
         opened.read_exact_at(&mut part, offset)?;
         Ok((part, size))
     }
 
-    /// Removes a run's redundant files, and merges its small ones. The merged files stay until the next call, because a reader may have
-    /// just listed them. Returns whether a further call is needed for that.
+    /// Removes a run's redundant files, and merges its small ones. The merged files stay until the
+    /// next call, because a reader may have just listed them. Returns whether a further call is
+    /// needed for that.
     ///
     /// # Errors
     /// Returns an I/O error.
@@ -183,7 +247,11 @@ impl RunStore {
         for file in files.iter().filter(|file| !kept.contains(file)) {
             self.remove(file, None)?;
         }
-        let groups = if self.has_free_space() { merges(&files, has_ended) } else { vec![] };
+        let groups = if self.has_free_space() {
+            merges(&files, has_ended)
+        } else {
+            vec![]
+        };
         for group in &groups {
             self.merge(group)?;
         }
@@ -191,32 +259,67 @@ impl RunStore {
     }
 
     fn merge(&self, group: &[Piece]) -> io::Result<()> {
-        let (Some(first), Some(last)) = (group.first(), group.last()) else { return Ok(()) };
-        let RunReader { header: mut table, position, .. } = RunReader::open(self.read(&last.file)?)?;
+        let (Some(first), Some(last)) = (group.first(), group.last()) else {
+            return Ok(());
+        };
+        let RunReader {
+            header: mut table,
+            position,
+            ..
+        } = RunReader::open(self.read(&last.file)?)?;
         for piece in group {
             let rows = RunReader::open(self.read(&piece.file)?)?.read(&table)?;
             table.extend(&rows, piece.places());
         }
-        self.put_rows(last.file.run, last.file.attempt().unwrap_or_default(), first.rows.start, &table, &position).map(drop)
+        self.put_rows(
+            last.file.run,
+            last.file.attempt().unwrap_or_default(),
+            first.rows.start,
+            &table,
+            &position,
+        )
+        .map(drop)
     }
 
-    /// Deletes the files of the runs whose records were `deleted`, and sets aside those of runs whose id another run has `taken`. The first
-    /// call after a restore deletes nothing, because the backup lacked the records of later runs.
+    /// Deletes the files of the runs whose records were `deleted`, and sets aside those of runs
+    /// whose id another run has `taken`. The first call after a restore deletes nothing, because
+    /// the backup lacked the records of later runs.
     ///
     /// # Errors
     /// Returns an I/O error.
-    pub fn apply_retention(&self, cluster: &str, deleted: &[RunKey], taken: &[RunKey]) -> io::Result<()> {
-        let (marker, unlisted) = (self.path.join(CLUSTER_FILE), self.path.join(UNLISTED_FOLDER));
+    pub fn apply_retention(
+        &self,
+        cluster: &str,
+        deleted: &[RunKey],
+        taken: &[RunKey],
+    ) -> io::Result<()> {
+        let (marker, unlisted) = (
+            self.path.join(CLUSTER_FILE),
+            self.path.join(UNLISTED_FOLDER),
+        );
         let is_same_cluster = fs::read_to_string(&marker).is_ok_and(|found| found == cluster);
-        for (runs, keep_in) in [(deleted, (!is_same_cluster).then_some(unlisted.as_path())), (taken, Some(unlisted.as_path()))] {
-            runs.iter().flat_map(|run| self.files(*run)).try_for_each(|file| self.remove(&file, keep_in))?;
+        for (runs, keep_in) in [
+            (deleted, (!is_same_cluster).then_some(unlisted.as_path())),
+            (taken, Some(unlisted.as_path())),
+        ] {
+            runs.iter()
+                .flat_map(|run| self.files(*run))
+                .try_for_each(|file| self.remove(&file, keep_in))?;
         }
-        if is_same_cluster { Ok(()) } else { files::write(&marker, &[cluster.as_bytes()]) }
+        if is_same_cluster {
+            Ok(())
+        } else {
+            files::write(&marker, &[cluster.as_bytes()])
+        }
     }
 
-    /// Copies the files that `dir` lacks, until `should_pause` returns true. Returns whether all files have a copy. A copy is removed only
-    /// when other copies have all of its rows.
-    pub(crate) fn copy_files(&self, dir: &Path, should_pause: impl Fn() -> bool) -> io::Result<bool> {
+    /// Copies the files that `dir` lacks, until `should_pause` returns true. Returns whether all
+    /// files have a copy. A copy is removed only when other copies have all of its rows.
+    pub(crate) fn copy_files(
+        &self,
+        dir: &Path,
+        should_pause: impl Fn() -> bool,
+    ) -> io::Result<bool> {
         let runs = self.runs();
         if runs.is_empty() {
             return Ok(true);
@@ -247,12 +350,21 @@ impl RunStore {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     result => result?,
                 };
-                let check = |written: &[u8]| if file.matches(written) { Ok(()) } else { Err(damaged(&file)) };
+                let check = |written: &[u8]| {
+                    if file.matches(written) {
+                        Ok(())
+                    } else {
+                        Err(damaged(&file))
+                    }
+                };
                 files::write_checked(&dir.join(file.to_string()), bytes, check)?;
                 copies = with_file;
             }
             let kept = essential(&copies);
-            copies.iter().filter(|copy| !kept.contains(copy)).try_for_each(|copy| fs::remove_file(dir.join(copy.to_string())))?;
+            copies
+                .iter()
+                .filter(|copy| !kept.contains(copy))
+                .try_for_each(|copy| fs::remove_file(dir.join(copy.to_string())))?;
         }
         Ok(true)
     }
@@ -260,10 +372,17 @@ impl RunStore {
     fn remove(&self, file: &RunFile, keep_in: Option<&Path>) -> io::Result<()> {
         self.index.lock().remove(file);
         let result = match keep_in {
-            Some(folder) => fs::create_dir_all(folder).and_then(|()| fs::rename(self.path_of(file), folder.join(file.to_string()))),
+            Some(folder) => fs::create_dir_all(folder)
+                .and_then(|()| fs::rename(self.path_of(file), folder.join(file.to_string()))),
             None => fs::remove_file(self.path_of(file)),
         };
-        result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+        result.or_else(|error| {
+            if error.kind() == io::ErrorKind::NotFound {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        })
     }
 
     fn path_of(&self, file: &RunFile) -> PathBuf {
@@ -272,7 +391,10 @@ impl RunStore {
 }
 
 fn damaged(file: &RunFile) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("{file} does not match its checksum"))
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("{file} does not match its checksum"),
+    )
 }
 
 #[cfg(test)]

@@ -10,8 +10,22 @@ const RUN: RunKey = RunKey { id: 1, nonce: 7 };
 fn store_with_rows(path: &Path, rows: u8) -> RunStore {
     let store = RunStore::open(path.to_owned(), 0).expect("a folder");
     for row in 0..rows {
-        let column = Column { name: "x".into(), element: "u8".into(), lengths: vec![1], data: vec![row], ..Column::default() };
-        store.put_rows(RUN, 1, row.into(), &Table::new(vec![column]).expect("a table"), &row.to_string()).expect("disk space");
+        let column = Column {
+            name: "x".into(),
+            element: "u8".into(),
+            lengths: vec![1],
+            data: vec![row],
+            ..Column::default()
+        };
+        store
+            .put_rows(
+                RUN,
+                1,
+                row.into(),
+                &Table::new(vec![column]).expect("a table"),
+                &row.to_string(),
+            )
+            .expect("disk space");
     }
     store
 }
@@ -19,17 +33,29 @@ fn store_with_rows(path: &Path, rows: u8) -> RunStore {
 /// Returns the values and the position of each file that a new process finds.
 fn contents(path: &Path) -> Vec<(Vec<u8>, String)> {
     let store = store_with_rows(path, 0);
-    assert_eq!(pieces(&store.files(RUN)).len(), store.files(RUN).len(), "no file is redundant");
+    assert_eq!(
+        pieces(&store.files(RUN)).len(),
+        store.files(RUN).len(),
+        "no file is redundant"
+    );
     let read = |piece: &Piece| {
         let reader = RunReader::open(store.read(&piece.file).expect("a file")).expect("a footer");
-        (reader.read(&reader.header).expect("rows").columns()[0].data.clone(), reader.position)
+        (
+            reader.read(&reader.header).expect("rows").columns()[0]
+                .data
+                .clone(),
+            reader.position,
+        )
     };
     pieces(&store.files(RUN)).iter().map(read).collect()
 }
 
 #[test]
 fn ended_run_becomes_one_file_also_in_the_backup_which_outlasts_its_deletion() {
-    let (dir, backup) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let (dir, backup) = (
+        tempfile::tempdir().expect("a directory"),
+        tempfile::tempdir().expect("a directory"),
+    );
     let store = store_with_rows(dir.path(), 3);
     assert!(store.copy_files(backup.path(), || false).expect("copies"));
     assert_eq!(contents(backup.path()).len(), 3);
@@ -37,7 +63,9 @@ fn ended_run_becomes_one_file_also_in_the_backup_which_outlasts_its_deletion() {
     assert_eq!(contents(dir.path()), [(vec![0, 1, 2], "2".to_owned())]);
     assert!(store.copy_files(backup.path(), || false).expect("copies"));
     for deleted in [vec![], vec![RUN]] {
-        store.apply_retention("cluster-a", &deleted, &[]).expect("a folder");
+        store
+            .apply_retention("cluster-a", &deleted, &[])
+            .expect("a folder");
     }
     assert!(store.copy_files(backup.path(), || false).expect("copies"));
     assert!(contents(dir.path()).is_empty() && !dir.path().join(UNLISTED_FOLDER).exists());
@@ -48,9 +76,19 @@ fn ended_run_becomes_one_file_also_in_the_backup_which_outlasts_its_deletion() {
 fn restore_of_an_older_backup_deletes_no_rows() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = store_with_rows(dir.path(), 1);
-    store.apply_retention("cluster-a", &[], &[]).expect("a folder");
-    store.apply_retention("restored", &[RUN], &[]).expect("a folder");
-    assert_eq!((store.runs(), contents(&dir.path().join(UNLISTED_FOLDER)).len()), (vec![], 1));
+    store
+        .apply_retention("cluster-a", &[], &[])
+        .expect("a folder");
+    store
+        .apply_retention("restored", &[RUN], &[])
+        .expect("a folder");
+    assert_eq!(
+        (
+            store.runs(),
+            contents(&dir.path().join(UNLISTED_FOLDER)).len()
+        ),
+        (vec![], 1)
+    );
 }
 
 #[test]
@@ -59,7 +97,16 @@ fn damaged_file_is_set_aside_and_counts_as_missing() {
     let store = store_with_rows(dir.path(), 2);
     let file = pieces(&store.files(RUN))[0].file.clone();
     fs::write(store.path_of(&file), b"PAR1").expect("disk space");
-    assert_eq!(store.compact(RUN, true).map_err(|error| error.kind()), Err(io::ErrorKind::InvalidData));
-    assert_eq!((store.losses(), covers(&store.files(RUN), &file)), (1, false));
-    assert!(store.put(&file, b"PAR1").is_err(), "a damaged copy is not accepted");
+    assert_eq!(
+        store.compact(RUN, true).map_err(|error| error.kind()),
+        Err(io::ErrorKind::InvalidData)
+    );
+    assert_eq!(
+        (store.losses(), covers(&store.files(RUN), &file)),
+        (1, false)
+    );
+    assert!(
+        store.put(&file, b"PAR1").is_err(),
+        "a damaged copy is not accepted"
+    );
 }

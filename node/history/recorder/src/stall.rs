@@ -1,7 +1,8 @@
-//! Detects that the whole process was suspended, by a signal or together with its host. No device was read during that time, so the last
-//! values must not be assumed to have held.
+//! Detects that the whole process was suspended, by a signal or together with its host. No device
+//! was read during that time, so the last values must not be assumed to have held.
 //!
-//! A task ticks several times per second. A much longer pause between two ticks means that the rest of the process was stalled too.
+//! A task ticks several times per second. A much longer pause between two ticks means that the rest
+//! of the process was stalled too.
 
 use labkeeper_model::Moment;
 use parking_lot::Mutex;
@@ -10,8 +11,8 @@ use std::time::Duration;
 
 /// The interval between ticks. This much of a stall goes undetected.
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(250);
-/// The maximum delay of a tick. It is the worst delay of a short sleep on a busy host. A process that stalls for longer has also lost its
-/// lease.
+/// The maximum delay of a tick. It is the worst delay of a short sleep on a busy host. A process
+/// that stalls for longer has also lost its lease.
 const LATE_MAX: Duration = Duration::from_millis(1_500);
 
 /// The time of the last tick, and a stall that `take` has not returned yet.
@@ -46,9 +47,16 @@ mod tests {
     #[test]
     fn stall_is_reported_once_and_a_late_tick_is_ignored() {
         let detector = StallDetector::default();
-        [9_000, 9_250, 9_900, 10_000].into_iter().for_each(|now| detector.tick(ms(now)));
+        [9_000, 9_250, 9_900, 10_000]
+            .into_iter()
+            .for_each(|now| detector.tick(ms(now)));
         assert_eq!(detector.take(), None);
-        [12_367, 12_400].into_iter().for_each(|now| detector.tick(ms(now)));
-        assert_eq!((detector.take(), detector.take()), (Some(ms(10_250)..ms(12_367)), None));
+        [12_367, 12_400]
+            .into_iter()
+            .for_each(|now| detector.tick(ms(now)));
+        assert_eq!(
+            (detector.take(), detector.take()),
+            (Some(ms(10_250)..ms(12_367)), None)
+        );
     }
 }

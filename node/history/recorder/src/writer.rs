@@ -1,4 +1,5 @@
-//! Writes the journal in rounds. Each round writes all pending records together, syncs them, and only then makes them visible.
+//! Writes the journal in rounds. Each round writes all pending records together, syncs them, and
+//! only then makes them visible.
 
 use crate::import::{ImportWriters, PendingImport};
 use crate::input::{MONITOR_DELAY_MAX, PendingSamples, StreamBuffer};
@@ -23,24 +24,27 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The number of samples that are kept in memory (5 to 14 bytes each) and in the journal (about 5 bytes each). More are kept if segments
-/// are numerous or large.
+/// The number of samples that are kept in memory (5 to 14 bytes each) and in the journal (about 5
+/// bytes each). More are kept if segments are numerous or large.
 const WEIGHT_MAX: usize = 4_000_000;
-/// A chunk ends after this time, at midnight, or when it holds a sixteenth of the in-memory capacity (`WEIGHT_MAX`). It is then flushed.
+/// A chunk ends after this time, at midnight, or when it holds a sixteenth of the in-memory
+/// capacity (`WEIGHT_MAX`). It is then flushed.
 const CHUNK_MS_MAX: i64 = 600_000;
 const CHUNK_SAMPLES_MAX: usize = WEIGHT_MAX / 16;
-/// A chunk is not full until it has this many samples per tag. A file lists every tag in about 50 bytes, so the amount written would
-/// otherwise grow with the square of the tag count.
+/// A chunk is not full until it has this many samples per tag. A file lists every tag in about 50
+/// bytes, so the amount written would otherwise grow with the square of the tag count.
 const CHUNK_SAMPLES_PER_TAG_MIN: usize = 60;
-/// A pause of at least this length is recorded as a gap. It is two rounds, so the change of recordings at a new
-/// configuration leaves none.
+/// A pause of at least this length is recorded as a gap. It is two rounds, so the change of
+/// recordings at a new configuration leaves none.
 const PAUSE_MS_MIN: i64 = 2_000;
 /// The usual interval between two rounds.
 const ROUND_MS: i64 = 1_000;
-/// The maximum time between two records of a stream. These records show other nodes that they have missed nothing.
+/// The maximum time between two records of a stream. These records show other nodes that they have
+/// missed nothing.
 const SILENCE_MS_MAX: i64 = 10_000;
 
-/// The record numbers that are skipped when a new writer continues a stream. This is more than a day of failed writes can consume.
+/// The record numbers that are skipped when a new writer continues a stream. This is more than a
+/// day of failed writes can consume.
 const NUMBERS_SKIPPED: u64 = 1 << 20;
 
 /// The only writer of the journal and the head.
@@ -75,9 +79,17 @@ struct LocalStream {
 }
 
 /// Returns the part of a stall in which a stream has no readings.
-fn stalled_period(stall: &Range<Moment>, opened: Moment, samples: &[(u32, Moment, StoredValue)]) -> [Moment; 2] {
+fn stalled_period(
+    stall: &Range<Moment>,
+    opened: Moment,
+    samples: &[(u32, Moment, StoredValue)],
+) -> [Moment; 2] {
     let since = stall.start.max(opened);
-    let next = samples.iter().map(|(_, at, _)| *at).filter(|at| *at > since).min();
+    let next = samples
+        .iter()
+        .map(|(_, at, _)| *at)
+        .filter(|at| *at > since)
+        .min();
     [since, next.map_or(stall.end, |next| next.min(stall.end))]
 }
 
@@ -93,7 +105,8 @@ impl WriteBatch {
         let offset = self.bytes.len();
         write(&record, &mut self.bytes);
         let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        self.records.push((record, to_u32(offset), to_u32(self.bytes.len() - offset)));
+        self.records
+            .push((record, to_u32(offset), to_u32(self.bytes.len() - offset)));
     }
 }
 
@@ -102,7 +115,12 @@ impl JournalWriter {
     ///
     /// # Errors
     /// Returns an I/O error.
-    pub(crate) fn open(recorder: Arc<Recorder>, folder: Box<dyn Folder>, at: Moment, wall: Timestamp) -> io::Result<Self> {
+    pub(crate) fn open(
+        recorder: Arc<Recorder>,
+        folder: Box<dyn Folder>,
+        at: Moment,
+        wall: Timestamp,
+    ) -> io::Result<Self> {
         let journal = {
             let mut head = recorder.head.write();
             HistoryJournal::open(folder, recorder.files.clone(), |record, location| {
@@ -114,10 +132,17 @@ impl JournalWriter {
             })?
         };
         recorder.is_open.store(true, Ordering::Relaxed);
-        Ok(Self { recorder, journal, clock: RecorderClock::new(at, wall), streams: BTreeMap::new(), imports: ImportWriters::default() })
+        Ok(Self {
+            recorder,
+            journal,
+            clock: RecorderClock::new(at, wall),
+            streams: BTreeMap::new(),
+            imports: ImportWriters::default(),
+        })
     }
 
-    /// Writes all pending data. If the disk has no free space, the data is dropped, and the loss is recorded once writes succeed again.
+    /// Writes all pending data. If the disk has no free space, the data is dropped, and the loss is
+    /// recorded once writes succeed again.
     pub(crate) fn round(&mut self, at: Moment, wall: Timestamp, has_space: bool) {
         let mut write_batch = WriteBatch::default();
         self.write_local_streams(at, wall, &mut write_batch);
@@ -128,7 +153,9 @@ impl JournalWriter {
         let is_idle = write_batch.records.is_empty();
         let is_stored = is_idle || (has_space && self.commit(write_batch, wall.as_millis()));
         if !is_idle {
-            self.recorder.is_write_failing.store(!is_stored, Ordering::Relaxed);
+            self.recorder
+                .is_write_failing
+                .store(!is_stored, Ordering::Relaxed);
         }
         for (arrival, is_in_order) in replies {
             // The sender may have stopped waiting.
@@ -139,23 +166,42 @@ impl JournalWriter {
             let _ = reply.send(is_stored);
         }
         if !is_stored {
-            self.streams.values_mut().for_each(LocalStream::mark_write_failed);
-            self.recorder.buffers.lock().iter().for_each(|buffer| buffer.mark_lost());
+            self.streams
+                .values_mut()
+                .for_each(LocalStream::mark_write_failed);
+            self.recorder
+                .buffers
+                .lock()
+                .iter()
+                .for_each(|buffer| buffer.mark_lost());
             self.imports.mark_write_failed();
         }
     }
 
-    /// Returns the greatest possible age of the samples that the last round has left, because they have moved or wait for a monitor.
+    /// Returns the greatest possible age of the samples that the last round has left, because they
+    /// have moved or wait for a monitor.
     pub(crate) fn unwritten_age(&self) -> Duration {
         let age = |buffer: &Arc<StreamBuffer>| {
-            let held_for = if buffer.has_monitors.load(Ordering::Relaxed) { MONITOR_DELAY_MAX } else { Duration::ZERO };
+            let held_for = if buffer.has_monitors.load(Ordering::Relaxed) {
+                MONITOR_DELAY_MAX
+            } else {
+                Duration::ZERO
+            };
             held_for + self.shift(&buffer.stream)
         };
-        self.recorder.buffers.lock().iter().map(age).max().unwrap_or_default()
+        self.recorder
+            .buffers
+            .lock()
+            .iter()
+            .map(age)
+            .max()
+            .unwrap_or_default()
     }
 
     fn shift(&self, stream: &StreamId) -> Duration {
-        self.streams.get(stream).map_or(Duration::ZERO, |local| local.spacing.shift())
+        self.streams
+            .get(stream)
+            .map_or(Duration::ZERO, |local| local.spacing.shift())
     }
 
     fn write_local_streams(&mut self, at: Moment, wall: Timestamp, write_batch: &mut WriteBatch) {
@@ -165,33 +211,63 @@ impl JournalWriter {
         let last_stall = self.recorder.stall_detector.take();
         let buffers: Vec<Arc<StreamBuffer>> = self.recorder.buffers.lock().clone();
         for buffer in &buffers {
-            // A stream that starts together with a clock step, as after a correction of the site's time, uses only the new time.
-            let (clock, step) =
-                if step.is_some() && !self.streams.contains_key(&buffer.stream) { (self.clock, None) } else { (clock, step) };
+            // A stream that starts together with a clock step, as after a correction of the site's
+            // time, uses only the new time.
+            let (clock, step) = if step.is_some() && !self.streams.contains_key(&buffer.stream) {
+                (self.clock, None)
+            } else {
+                (clock, step)
+            };
             let until_ms = clock.time(at).as_millis();
             buffer.check_overdue(at);
-            let next = buffers.iter().find(|next| next.stream == buffer.stream && next.opened > buffer.opened);
-            let recorded_ms = self.streams.get(&buffer.stream).map_or(i64::MIN, |local| local.recorded_until_ms);
-            // Samples that have moved far cannot also wait for a monitor, because they must be written within a second.
-            let may_hold = step.is_none() && next.is_none() && self.shift(&buffer.stream) <= MONITOR_DELAY_MAX;
+            let next = buffers
+                .iter()
+                .find(|next| next.stream == buffer.stream && next.opened > buffer.opened);
+            let recorded_ms = self
+                .streams
+                .get(&buffer.stream)
+                .map_or(i64::MIN, |local| local.recorded_until_ms);
+            // Samples that have moved far cannot also wait for a monitor, because they must be
+            // written within a second.
+            let may_hold =
+                step.is_none() && next.is_none() && self.shift(&buffer.stream) <= MONITOR_DELAY_MAX;
             let pending = buffer.drain(buffer.hold_after(at).filter(|_| may_hold));
-            // A chunk's setpoints are a millisecond after its start, and the record must cover them.
+            // A chunk's setpoints are a millisecond after its start, and the record must cover
+            // them.
             let earliest_ms = recorded_ms.max(clock.time(buffer.opened).as_millis()) + 1;
-            let until_ms = pending.held_after.map_or(until_ms, |after| clock.time(after).as_millis().max(earliest_ms));
-            // A hung disk delays this round. A stream that has ended meanwhile must not cover the time of the takeover.
-            let until_ms = if pending.has_ended { until_ms.min(due_ms) } else { until_ms };
+            let until_ms = pending.held_after.map_or(until_ms, |after| {
+                clock.time(after).as_millis().max(earliest_ms)
+            });
+            // A hung disk delays this round. A stream that has ended meanwhile must not cover the
+            // time of the takeover.
+            let until_ms = if pending.has_ended {
+                until_ms.min(due_ms)
+            } else {
+                until_ms
+            };
             // The next recording of the stream already has the samples since it was opened.
-            let until_ms = next.map_or(until_ms, |next| until_ms.min(clock.time(next.opened).as_millis().max(recorded_ms)));
-            // The buffer may hold samples that arrived after the round began. A record must not contain samples later than its own time.
-            let until_ms = pending.samples.iter().map(|(_, at, _)| clock.time(*at).as_millis()).fold(until_ms, i64::max);
+            let until_ms = next.map_or(until_ms, |next| {
+                until_ms.min(clock.time(next.opened).as_millis().max(recorded_ms))
+            });
+            // The buffer may hold samples that arrived after the round began. A record must not
+            // contain samples later than its own time.
+            let until_ms = pending
+                .samples
+                .iter()
+                .map(|(_, at, _)| clock.time(*at).as_millis())
+                .fold(until_ms, i64::max);
             if pending.has_ended {
-                self.recorder.buffers.lock().retain(|other| !Arc::ptr_eq(other, buffer));
+                self.recorder
+                    .buffers
+                    .lock()
+                    .retain(|other| !Arc::ptr_eq(other, buffer));
             }
             let local = match self.streams.remove(&buffer.stream) {
                 Some(local) => local,
                 None => {
                     // An earlier epoch never resumes, so its state can be dropped.
-                    self.streams.retain(|stream, _| stream.segment != buffer.stream.segment);
+                    self.streams
+                        .retain(|stream, _| stream.segment != buffer.stream.segment);
                     self.open_stream(buffer, &clock)
                 }
             };
@@ -204,34 +280,73 @@ impl JournalWriter {
             }
             if let Some(stall) = &last_stall {
                 // No node controlled the segment during the stall.
-                let [from_ms, to_ms] = stalled_period(stall, buffer.opened, &pending.samples).map(|at| clock.time(at).as_millis());
-                local.missed = (from_ms < to_ms).then_some(Loss { from_ms, to_ms, reason: GapReason::NoOwner, samples: 0, tag: None });
+                let [from_ms, to_ms] = stalled_period(stall, buffer.opened, &pending.samples)
+                    .map(|at| clock.time(at).as_millis());
+                local.missed = (from_ms < to_ms).then_some(Loss {
+                    from_ms,
+                    to_ms,
+                    reason: GapReason::NoOwner,
+                    samples: 0,
+                    tag: None,
+                });
             }
             if local.opened != buffer.opened {
                 // A new recording continues the stream.
-                local.missed = pause_loss(local.recorded_until_ms, clock.time(buffer.opened).as_millis()).or(local.missed.take());
+                local.missed = pause_loss(
+                    local.recorded_until_ms,
+                    clock.time(buffer.opened).as_millis(),
+                )
+                .or(local.missed.take());
                 local.opened = buffer.opened;
             }
-            // A sample that has moved beyond this round waits for the next one, unless its recording or its clock ends here.
-            let taken_until_ms = if pending.has_ended || step.is_some() { i64::MAX } else { until_ms };
+            // A sample that has moved beyond this round waits for the next one, unless its
+            // recording or its clock ends here.
+            let taken_until_ms = if pending.has_ended || step.is_some() {
+                i64::MAX
+            } else {
+                until_ms
+            };
             let losses = local.accept(pending, &clock, (at, until_ms), &self.recorder.losses);
             let samples = local.spacing.take_samples(taken_until_ms);
-            let until_ms = samples.iter().map(|sample| sample.time_ms).fold(until_ms, i64::max);
+            let until_ms = samples
+                .iter()
+                .map(|sample| sample.time_ms)
+                .fold(until_ms, i64::max);
             local.write(buffer, samples, losses, until_ms, write_batch);
             if let Some(step) = step {
                 let (from_ms, to_ms) = (step.from.as_millis(), step.to.as_millis());
-                let loss = Loss { from_ms: from_ms.min(to_ms), to_ms: from_ms.max(to_ms), reason: GapReason::Clock, samples: 0, tag: None };
-                local.add_record(&buffer.stream, RecordBody::Loss(loss), until_ms, write_batch);
+                let loss = Loss {
+                    from_ms: from_ms.min(to_ms),
+                    to_ms: from_ms.max(to_ms),
+                    reason: GapReason::Clock,
+                    samples: 0,
+                    tag: None,
+                };
+                local.add_record(
+                    &buffer.stream,
+                    RecordBody::Loss(loss),
+                    until_ms,
+                    write_batch,
+                );
                 (local.recorded_until_ms, local.chunk_start_ms) = (to_ms, None);
                 local.spacing = SampleSpacing::default();
             }
         }
     }
 
-    /// Creates the state of a stream that is new to this writer. An earlier writer may already have written to it.
+    /// Creates the state of a stream that is new to this writer. An earlier writer may already have
+    /// written to it.
     fn open_stream(&self, buffer: &StreamBuffer, clock: &RecorderClock) -> LocalStream {
-        let existing = self.recorder.head.read().expected().get(&buffer.stream).copied();
-        let (next, start) = existing.map_or((0, buffer.opened), |next| (next.saturating_add(NUMBERS_SKIPPED), clock.synced_at()));
+        let existing = self
+            .recorder
+            .head
+            .read()
+            .expected()
+            .get(&buffer.stream)
+            .copied();
+        let (next, start) = existing.map_or((0, buffer.opened), |next| {
+            (next.saturating_add(NUMBERS_SKIPPED), clock.synced_at())
+        });
         let header = buffer.chunk_header();
         LocalStream {
             next,
@@ -248,19 +363,37 @@ impl JournalWriter {
         }
     }
 
-    fn write_imports(&mut self, imports: Vec<PendingImport>, write_batch: &mut WriteBatch) -> Vec<oneshot::Sender<bool>> {
+    fn write_imports(
+        &mut self,
+        imports: Vec<PendingImport>,
+        write_batch: &mut WriteBatch,
+    ) -> Vec<oneshot::Sender<bool>> {
         let head = self.recorder.head.read();
-        self.imports.resolve_conflicts(&head).into_iter().for_each(|record| write_batch.add(record, Record::write));
-        let mut write = |PendingImport { batch, arrived_ms, reply }| {
+        self.imports
+            .resolve_conflicts(&head)
+            .into_iter()
+            .for_each(|record| write_batch.add(record, Record::write));
+        let mut write = |PendingImport {
+                             batch,
+                             arrived_ms,
+                             reply,
+                         }| {
             let records = self.imports.append(batch, &head, arrived_ms);
-            records.into_iter().for_each(|record| write_batch.add(record, Record::write));
+            records
+                .into_iter()
+                .for_each(|record| write_batch.add(record, Record::write));
             reply
         };
         imports.into_iter().map(&mut write).collect()
     }
 
-    /// Adds the replicated records that are in order. Returns each arrival with whether all of its records were valid and in order.
-    fn write_replicated(&self, arrivals: Vec<ReplicatedRecords>, write_batch: &mut WriteBatch) -> Vec<(ReplicatedRecords, bool)> {
+    /// Adds the replicated records that are in order. Returns each arrival with whether all of its
+    /// records were valid and in order.
+    fn write_replicated(
+        &self,
+        arrivals: Vec<ReplicatedRecords>,
+        write_batch: &mut WriteBatch,
+    ) -> Vec<(ReplicatedRecords, bool)> {
         let head = self.recorder.head.read();
         let mut next_in_batch: BTreeMap<StreamId, u64> = BTreeMap::new();
         let mut write = |arrival: ReplicatedRecords| {
@@ -273,7 +406,10 @@ impl JournalWriter {
                 };
                 let (bytes, after) = rest.split_at(length);
                 rest = after;
-                let expected = next_in_batch.get(&record.stream).or_else(|| head.expected().get(&record.stream)).copied();
+                let expected = next_in_batch
+                    .get(&record.stream)
+                    .or_else(|| head.expected().get(&record.stream))
+                    .copied();
                 match RecordOrder::of(&record, expected) {
                     RecordOrder::Next => {
                         next_in_batch.insert(record.stream.clone(), record.number + 1);
@@ -288,7 +424,8 @@ impl JournalWriter {
         arrivals.into_iter().map(&mut write).collect()
     }
 
-    /// Writes a batch to the journal and then makes it visible in the head. Returns whether the write succeeded.
+    /// Writes a batch to the journal and then makes it visible in the head. Returns whether the
+    /// write succeeded.
     fn commit(&mut self, write_batch: WriteBatch, now_ms: i64) -> bool {
         let (file, start) = match self.journal.append(&write_batch.bytes) {
             Ok(location) => location,
@@ -304,7 +441,14 @@ impl JournalWriter {
                 if !self.streams.contains_key(&record.stream) && head.detect_holes(&record) {
                     self.recorder.missing.report();
                 }
-                head.append(record, RecordLocation { file, offset: start + offset, length });
+                head.append(
+                    record,
+                    RecordLocation {
+                        file,
+                        offset: start + offset,
+                        length,
+                    },
+                );
             }
             evict_excess(&mut head);
             head.oldest_file()
@@ -323,11 +467,17 @@ fn evict_excess(head: &mut Head) {
 
 /// Returns the loss for a pause between two recordings of a stream, if the pause is long enough.
 fn pause_loss(from_ms: i64, to_ms: i64) -> Option<Loss> {
-    (to_ms - from_ms >= PAUSE_MS_MIN).then_some(Loss { from_ms, to_ms, reason: GapReason::NoOwner, samples: 0, tag: None })
+    (to_ms - from_ms >= PAUSE_MS_MIN).then_some(Loss {
+        from_ms,
+        to_ms,
+        reason: GapReason::NoOwner,
+        samples: 0,
+        tag: None,
+    })
 }
 
-/// Divides a round into records, each with the time up to which it completes the round. A consumer that stops between two records
-/// resumes from that time.
+/// Divides a round into records, each with the time up to which it completes the round. A consumer
+/// that stops between two records resumes from that time.
 fn split_by_time(mut samples: Vec<TagSample>, samples_max: usize) -> Vec<(Vec<TagSample>, i64)> {
     if samples.len() <= samples_max {
         return vec![(samples, i64::MAX)];
@@ -335,7 +485,9 @@ fn split_by_time(mut samples: Vec<TagSample>, samples_max: usize) -> Vec<(Vec<Ta
     samples.sort_by_key(|sample| sample.time_ms);
     let (mut parts, mut rest) = (vec![], samples.as_slice());
     while !rest.is_empty() {
-        let complete_ms = rest.get(samples_max).map_or(i64::MAX, |next| next.time_ms - 1);
+        let complete_ms = rest
+            .get(samples_max)
+            .map_or(i64::MAX, |next| next.time_ms - 1);
         let count = rest.partition_point(|sample| sample.time_ms <= complete_ms);
         let (part, later) = rest.split_at(if count == 0 { samples_max } else { count });
         let mut part = part.to_vec();
@@ -347,10 +499,14 @@ fn split_by_time(mut samples: Vec<TagSample>, samples_max: usize) -> Vec<(Vec<Ta
 }
 
 impl LocalStream {
-    /// Announces the previous owner's last losses, for which it had no time to raise an alarm. Its records can arrive much later.
+    /// Announces the previous owner's last losses, for which it had no time to raise an alarm. Its
+    /// records can arrive much later.
     fn check_previous_owner(&mut self, stream: &StreamId, recorder: &Recorder, now: Moment) {
         let head = recorder.head.read();
-        let Some((_, chunk)) = head.chunks(&stream.segment).and_then(|chunks| chunks.range(..(stream.epoch, 0)).next_back()) else {
+        let Some((_, chunk)) = head
+            .chunks(&stream.segment)
+            .and_then(|chunks| chunks.range(..(stream.epoch, 0)).next_back())
+        else {
             return;
         };
         let end = (chunk.span.epoch, chunk.span.next);
@@ -359,7 +515,8 @@ impl LocalStream {
         }
     }
 
-    /// Gives the samples of a round their times. Returns the overloads of the round, and notes them in `latest`.
+    /// Gives the samples of a round their times. Returns the overloads of the round, and notes them
+    /// in `latest`.
     fn accept(
         &mut self,
         pending: PendingSamples,
@@ -367,11 +524,30 @@ impl LocalStream {
         (now, until_ms): (Moment, i64),
         latest: &LatestLosses,
     ) -> Vec<Loss> {
-        let PendingSamples { samples, dropped, mut dropped_tags, driver_losses, stopped_at, .. } = pending;
+        let PendingSamples {
+            samples,
+            dropped,
+            mut dropped_tags,
+            driver_losses,
+            stopped_at,
+            ..
+        } = pending;
         let time_ms = |at: Moment| clock.time(at).as_millis();
-        self.spacing.extend(samples.into_iter().map(|(tag, at, value)| TagSample { tag, time_ms: time_ms(at), value }));
+        self.spacing
+            .extend(samples.into_iter().map(|(tag, at, value)| TagSample {
+                tag,
+                time_ms: time_ms(at),
+                value,
+            }));
         for (tag, (period, samples)) in driver_losses {
-            self.spacing.add_loss(tag, TagLoss { from_ms: time_ms(period.start), to_ms: time_ms(period.end), samples });
+            self.spacing.add_loss(
+                tag,
+                TagLoss {
+                    from_ms: time_ms(period.start),
+                    to_ms: time_ms(period.end),
+                    samples,
+                },
+            );
         }
         if let Some(at) = stopped_at {
             self.spacing.discard_after(time_ms(at));
@@ -382,7 +558,13 @@ impl LocalStream {
         let mut losses = loss_records(&self.header, &tag_losses);
         if dropped > 0 {
             let from_ms = self.recorded_until_ms.min(until_ms - 1);
-            losses.push(Loss { from_ms, to_ms: until_ms, reason: GapReason::Overload, samples: dropped, tag: None });
+            losses.push(Loss {
+                from_ms,
+                to_ms: until_ms,
+                reason: GapReason::Overload,
+                samples: dropped,
+                tag: None,
+            });
         }
         losses
     }
@@ -400,46 +582,97 @@ impl LocalStream {
         }
         let (stream, mut setpoints) = (&buffer.stream, buffer.setpoints.lock());
         self.lost_on_failure = None;
-        let has_recent_record = self.chunk_start_ms.is_some() && until_ms - self.recorded_until_ms < SILENCE_MS_MAX;
-        if samples.is_empty() && losses.is_empty() && self.missed.is_none() && !setpoints.is_due(until_ms) && has_recent_record {
+        let has_recent_record =
+            self.chunk_start_ms.is_some() && until_ms - self.recorded_until_ms < SILENCE_MS_MAX;
+        if samples.is_empty()
+            && losses.is_empty()
+            && self.missed.is_none()
+            && !setpoints.is_due(until_ms)
+            && has_recent_record
+        {
             return;
         }
         let (since_ms, lost) = self.lost.unwrap_or((self.recorded_until_ms, 0));
-        let at_risk = losses.iter().map(|loss| loss.samples).fold(samples.len() as u64, u64::saturating_add);
+        let at_risk = losses
+            .iter()
+            .map(|loss| loss.samples)
+            .fold(samples.len() as u64, u64::saturating_add);
         self.lost_on_failure = Some((since_ms, lost.saturating_add(at_risk)));
-        let is_expired = |start_ms: i64| until_ms - start_ms >= CHUNK_MS_MAX || day_of(until_ms) > day_of(self.recorded_until_ms);
-        let is_full = self.chunk_samples >= CHUNK_SAMPLES_MAX.max(CHUNK_SAMPLES_PER_TAG_MIN * self.header.tags.len())
+        let is_expired = |start_ms: i64| {
+            until_ms - start_ms >= CHUNK_MS_MAX || day_of(until_ms) > day_of(self.recorded_until_ms)
+        };
+        let is_full = self.chunk_samples
+            >= CHUNK_SAMPLES_MAX.max(CHUNK_SAMPLES_PER_TAG_MIN * self.header.tags.len())
             || self.chunk_start_ms.is_some_and(is_expired);
-        let chunk_start_ms = (self.chunk_start_ms.is_none() || is_full).then_some(self.recorded_until_ms);
+        let chunk_start_ms =
+            (self.chunk_start_ms.is_none() || is_full).then_some(self.recorded_until_ms);
         if let Some(start_ms) = chunk_start_ms {
-            self.add_record(stream, RecordBody::Chunk(self.header.clone()), start_ms, write_batch);
+            self.add_record(
+                stream,
+                RecordBody::Chunk(self.header.clone()),
+                start_ms,
+                write_batch,
+            );
             (self.chunk_start_ms, self.chunk_samples) = (Some(start_ms), 0);
         }
         if let Some((from_ms, samples)) = self.lost.take() {
-            let loss = Loss { from_ms, to_ms: self.recorded_until_ms, reason: GapReason::Disk, samples, tag: None };
-            self.add_record(stream, RecordBody::Loss(loss), self.recorded_until_ms, write_batch);
+            let loss = Loss {
+                from_ms,
+                to_ms: self.recorded_until_ms,
+                reason: GapReason::Disk,
+                samples,
+                tag: None,
+            };
+            self.add_record(
+                stream,
+                RecordBody::Loss(loss),
+                self.recorded_until_ms,
+                write_batch,
+            );
         }
         if let Some(missed) = self.missed.take() {
             self.add_record(stream, RecordBody::Loss(missed), until_ms, write_batch);
         }
         for loss in losses {
             // A consumer can stop after this record, and then lacks the samples of this round.
-            self.add_record(stream, RecordBody::Loss(loss), self.recorded_until_ms, write_batch);
+            self.add_record(
+                stream,
+                RecordBody::Loss(loss),
+                self.recorded_until_ms,
+                write_batch,
+            );
         }
         self.chunk_samples += samples.len();
         samples.splice(..0, setpoints.take_samples(chunk_start_ms, until_ms));
         for (part, complete_ms) in split_by_time(samples, SAMPLES_MAX) {
-            self.add_record(stream, RecordBody::Samples(part), complete_ms.max(self.recorded_until_ms).min(until_ms), write_batch);
+            self.add_record(
+                stream,
+                RecordBody::Samples(part),
+                complete_ms.max(self.recorded_until_ms).min(until_ms),
+                write_batch,
+            );
         }
     }
 
-    fn add_record(&mut self, stream: &StreamId, body: RecordBody, until_ms: i64, write_batch: &mut WriteBatch) {
-        let record = Record { stream: stream.clone(), number: self.next, until_ms, body };
+    fn add_record(
+        &mut self,
+        stream: &StreamId,
+        body: RecordBody,
+        until_ms: i64,
+        write_batch: &mut WriteBatch,
+    ) {
+        let record = Record {
+            stream: stream.clone(),
+            number: self.next,
+            until_ms,
+            body,
+        };
         write_batch.add(record, Record::write);
         (self.next, self.recorded_until_ms) = (self.next + 1, until_ms);
     }
 
-    /// Handles a failed round. Its record numbers are not reused, because some of its records may be on disk.
+    /// Handles a failed round. Its record numbers are not reused, because some of its records may
+    /// be on disk.
     fn mark_write_failed(&mut self) {
         if let Some(lost) = self.lost_on_failure.take() {
             (self.lost, self.chunk_start_ms) = (Some(lost), None);

@@ -18,24 +18,49 @@ fn visible_samples_survive_a_power_cut_at_any_step() {
         let recording = node.record(7, 0);
         record_seconds(&mut node, &recording, 0..12);
         let (visible, _) = node.history();
-        for crash_mode in [CrashMode::Lost, CrashMode::Kept, CrashMode::Mixed(1), CrashMode::Mixed(2), CrashMode::Mixed(3)] {
+        for crash_mode in [
+            CrashMode::Lost,
+            CrashMode::Kept,
+            CrashMode::Mixed(1),
+            CrashMode::Mixed(2),
+            CrashMode::Mixed(3),
+        ] {
             let disk = disk.after_crash(crash_mode);
             let case = format!("step {step}, {crash_mode:?}");
-            let mut node = TestNode::start(&disk, 20).unwrap_or_else(|error| panic!("{case}: {error}"));
+            let mut node =
+                TestNode::start(&disk, 20).unwrap_or_else(|error| panic!("{case}: {error}"));
             let recovered = node.history().0;
-            assert!(recovered.starts_with(&visible), "{case}: recovered {recovered:?}, but {visible:?} was visible");
-            assert!(recovered.is_sorted_by(|a, b| a.0 < b.0), "{case}: duplicate samples: {recovered:?}");
+            assert!(
+                recovered.starts_with(&visible),
+                "{case}: recovered {recovered:?}, but {visible:?} was visible"
+            );
+            assert!(
+                recovered.is_sorted_by(|a, b| a.0 < b.0),
+                "{case}: duplicate samples: {recovered:?}"
+            );
             let recording = node.record(9, 20);
             record_seconds(&mut node, &recording, 20..22);
             let history = node.history();
-            assert_eq!(history.0[recovered.len()..], [(20, 20.0), (21, 21.0)], "{case}");
+            assert_eq!(
+                history.0[recovered.len()..],
+                [(20, 20.0), (21, 21.0)],
+                "{case}"
+            );
             assert!(
                 recovered.is_empty()
-                    || history.1.iter().any(|gap| gap.ends_with("no node controlled the segment: the owner stopped responding")),
+                    || history.1.iter().any(|gap| gap
+                        .ends_with("no node controlled the segment: the owner stopped responding")),
                 "{case}: {history:?}"
             );
             drop(node);
-            assert_eq!(TestNode::start(&disk, 30).expect("no power cut").history().0, history.0, "{case}, second restart");
+            assert_eq!(
+                TestNode::start(&disk, 30)
+                    .expect("no power cut")
+                    .history()
+                    .0,
+                history.0,
+                "{case}, second restart"
+            );
             cuts += 1;
         }
     }
@@ -55,8 +80,14 @@ fn full_disk_causes_a_gap_and_recording_resumes() {
     record_seconds(&mut node, &recording, 6..8);
     assert!(!node.recorder.is_write_failing());
     let (rows, gaps) = node.history();
-    assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>(), [0, 1, 2, 6, 7]);
-    assert_eq!(gaps[0], "3 to 6: the disk was full or failed: 3 samples of the segment", "{gaps:?}");
+    assert_eq!(
+        rows.iter().map(|row| row.0).collect::<Vec<_>>(),
+        [0, 1, 2, 6, 7]
+    );
+    assert_eq!(
+        gaps[0], "3 to 6: the disk was full or failed: 3 samples of the segment",
+        "{gaps:?}"
+    );
     // Without free space, no write is attempted.
     offer(&recording, 8, 8.0);
     let steps = disk.steps();
@@ -65,11 +96,22 @@ fn full_disk_causes_a_gap_and_recording_resumes() {
     assert_eq!(disk.steps(), steps);
     record_seconds(&mut node, &recording, 9..10);
     let visible = node.history();
-    assert!(visible.1.contains(&"8 to 9: the disk was full or failed: 1 samples of the segment".to_owned()));
+    assert!(
+        visible
+            .1
+            .contains(&"8 to 9: the disk was full or failed: 1 samples of the segment".to_owned())
+    );
     // Records of a failed write may be on disk. They must not hide samples that were visible.
     for crash_mode in [CrashMode::Kept, CrashMode::Lost] {
-        let recovered = TestNode::start(&disk.after_crash(crash_mode), 20).expect("no power cut").history().0;
-        assert!(visible.0.iter().all(|row| recovered.contains(row)), "{crash_mode:?}: {recovered:?} lacks some of {:?}", visible.0);
+        let recovered = TestNode::start(&disk.after_crash(crash_mode), 20)
+            .expect("no power cut")
+            .history()
+            .0;
+        assert!(
+            visible.0.iter().all(|row| recovered.contains(row)),
+            "{crash_mode:?}: {recovered:?} lacks some of {:?}",
+            visible.0
+        );
     }
 }
 
@@ -92,7 +134,11 @@ fn current_value_is_recorded_again_after_a_loss() {
     assert_eq!(node.history().0, [(0, 1.0), (6, 2.0)]);
     // Overflow the buffer.
     for _ in 0..300_000 {
-        recording.buffer().push(1, at(9).0, StoredValue::new(None, labkeeper_model::Quality::Good));
+        recording.buffer().push(
+            1,
+            at(9).0,
+            StoredValue::new(None, labkeeper_model::Quality::Good),
+        );
     }
     read(&mut node, 9..12, 3.0);
     let (rows, gaps) = node.history();
@@ -123,19 +169,52 @@ async fn replica_receives_identical_records_and_resumes_at_its_position() {
     let recording = owner.record(7, 0);
     for seconds in [0..3, 3..9] {
         record_seconds(&mut owner, &recording, seconds);
-        let from = other.recorder.positions().get(&stream(7)).copied().unwrap_or(0);
-        let records = owner.recorder.records(&stream(7), from, usize::MAX).expect("readable");
+        let from = other
+            .recorder
+            .positions()
+            .get(&stream(7))
+            .copied()
+            .unwrap_or(0);
+        let records = owner
+            .recorder
+            .records(&stream(7), from, usize::MAX)
+            .expect("readable");
         assert!(other.replicate(records).await);
         assert_eq!(other.recorder.positions(), owner.recorder.positions());
         assert_eq!(other.history().0, owner.history().0);
     }
-    let all = owner.recorder.records(&stream(7), 0, usize::MAX).expect("readable");
-    assert_eq!(other.recorder.records(&stream(7), 0, usize::MAX).expect("readable"), all, "byte for byte");
-    assert_eq!(owner.recorder.records(&stream(7), 0, 1).expect("readable"), Bytes::new(), "no record fits into one byte");
-    let part = |skip, bytes_max| owner.recorder.record_fragment(&stream(7), 0, skip, bytes_max).expect("readable");
+    let all = owner
+        .recorder
+        .records(&stream(7), 0, usize::MAX)
+        .expect("readable");
+    assert_eq!(
+        other
+            .recorder
+            .records(&stream(7), 0, usize::MAX)
+            .expect("readable"),
+        all,
+        "byte for byte"
+    );
+    assert_eq!(
+        owner.recorder.records(&stream(7), 0, 1).expect("readable"),
+        Bytes::new(),
+        "no record fits into one byte"
+    );
+    let part = |skip, bytes_max| {
+        owner
+            .recorder
+            .record_fragment(&stream(7), 0, skip, bytes_max)
+            .expect("readable")
+    };
     let ((begin, remaining), (rest, remaining_at_end)) = (part(0, 10), part(10, u32::MAX));
-    assert_eq!((begin.len(), rest.len(), remaining_at_end), (10, remaining as usize, 0));
-    assert!(all.starts_with(&[begin, rest].concat()), "a record in two parts");
+    assert_eq!(
+        (begin.len(), rest.len(), remaining_at_end),
+        (10, remaining as usize, 0)
+    );
+    assert!(
+        all.starts_with(&[begin, rest].concat()),
+        "a record in two parts"
+    );
 }
 
 #[tokio::test]
@@ -145,7 +224,10 @@ async fn out_of_order_or_invalid_records_are_rejected() {
     let recording = owner.record(7, 0);
     record_seconds(&mut owner, &recording, 0..5);
     let mut other = TestNode::start(&other, 0).expect("disk space");
-    let later = owner.recorder.records(&stream(7), 3, usize::MAX).expect("readable");
+    let later = owner
+        .recorder
+        .records(&stream(7), 3, usize::MAX)
+        .expect("readable");
     for records in [later, Bytes::from_static(b"no record")] {
         assert!(!other.replicate(records).await);
         assert_eq!(other.history().0, []);
@@ -162,10 +244,14 @@ fn clock_step_is_recorded_as_a_gap_without_rewriting_samples() {
     for second in 3..6 {
         #[expect(clippy::cast_precision_loss, reason = "small")]
         offer(&recording, second, second as f64);
-        node.writer.round(at(second + 1).0, at(second + 101).1, true);
+        node.writer
+            .round(at(second + 1).0, at(second + 101).1, true);
     }
     let (rows, gaps) = node.history();
-    assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>(), [0, 1, 2, 3, 104, 105]);
+    assert_eq!(
+        rows.iter().map(|row| row.0).collect::<Vec<_>>(),
+        [0, 1, 2, 3, 104, 105]
+    );
     assert_eq!(gaps[0], "4 to 104: the owner's clock was set", "{gaps:?}");
 }
 
@@ -187,15 +273,32 @@ fn stall_is_a_gap_and_an_unexplained_pause_is_a_silence() {
     let mut node = TestNode::start(&disk, 0).expect("disk space");
     let recording = node.record(7, 0);
     record_seconds(&mut node, &recording, 0..3);
-    [3, 90].into_iter().for_each(|second| node.recorder.stall_detector.tick(at(second).0));
+    [3, 90]
+        .into_iter()
+        .for_each(|second| node.recorder.stall_detector.tick(at(second).0));
     record_seconds(&mut node, &recording, 90..92);
-    assert_eq!(node.history().1[0], "3 to 90: no node controlled the segment");
+    assert_eq!(
+        node.history().1[0],
+        "3 to 90: no node controlled the segment"
+    );
     assert_eq!(node.recorder.silences_in_memory(), []);
     // This time the stall detector reports nothing.
     record_seconds(&mut node, &recording, 200..201);
     let silences = node.recorder.silences_in_memory();
-    let silences: Vec<_> = silences.iter().map(|silence| (silence.tag.as_str(), silence.from_ms / 1_000, silence.to_ms / 1_000)).collect();
-    assert_eq!(silences, [("cryo/bank/level", 91, 200), ("cryo/bank/supply", 91, 201)]);
+    let silences: Vec<_> = silences
+        .iter()
+        .map(|silence| {
+            (
+                silence.tag.as_str(),
+                silence.from_ms / 1_000,
+                silence.to_ms / 1_000,
+            )
+        })
+        .collect();
+    assert_eq!(
+        silences,
+        [("cryo/bank/level", 91, 200), ("cryo/bank/supply", 91, 201)]
+    );
 }
 
 #[test]
@@ -213,7 +316,10 @@ fn recording_reopened_under_the_same_epoch_continues_its_stream() {
     node.round(6);
     let reopened = node.record(7, 7);
     record_seconds(&mut node, &reopened, 7..8);
-    assert_eq!(node.history().0, [(0, 0.0), (1, 1.0), (2, 2.0), (3, 3.0), (4, 4.0), (7, 7.0)]);
+    assert_eq!(
+        node.history().0,
+        [(0, 0.0), (1, 1.0), (2, 2.0), (3, 3.0), (4, 4.0), (7, 7.0)]
+    );
 }
 
 #[test]
@@ -224,14 +330,19 @@ fn read_only_polling_continues_the_stream_after_a_gap() {
     record_seconds(&mut node, &controlled, 0..3);
     drop(controlled);
     node.round(4);
-    let read_only = node.recorder.record(stream(7), "lab-a", READ_ONLY_CAUSE, &site(), at(10).0);
+    let read_only = node
+        .recorder
+        .record(stream(7), "lab-a", READ_ONLY_CAUSE, &site(), at(10).0);
     record_seconds(&mut node, &read_only, 10..12);
     drop(read_only);
     node.round(13);
     let controlled = node.record(8, 15);
     record_seconds(&mut node, &controlled, 15..16);
     let (rows, gaps) = node.history();
-    assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>(), [0, 1, 2, 10, 11, 15]);
+    assert_eq!(
+        rows.iter().map(|row| row.0).collect::<Vec<_>>(),
+        [0, 1, 2, 10, 11, 15]
+    );
     let expected = [
         format!("3 to 10: no node controlled the segment: {READ_ONLY_CAUSE}"),
         "12 to 15: no node controlled the segment: the owner stopped responding".to_owned(),
@@ -251,8 +362,14 @@ fn takeover_is_a_gap_even_if_a_hung_disk_delays_the_last_write() {
     offer(&successor, 7, 7.0);
     node.round(30);
     let (rows, gaps) = node.history();
-    assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>(), [0, 1, 2, 4, 7]);
-    assert_eq!(gaps[0], "4 to 7: no node controlled the segment: the owner stopped responding");
+    assert_eq!(
+        rows.iter().map(|row| row.0).collect::<Vec<_>>(),
+        [0, 1, 2, 4, 7]
+    );
+    assert_eq!(
+        gaps[0],
+        "4 to 7: no node controlled the segment: the owner stopped responding"
+    );
 }
 
 #[test]
@@ -273,10 +390,17 @@ fn new_writer_continues_the_stream_of_a_failed_writer() {
     let recording = node.record(7, 0);
     record_seconds(&mut node, &recording, 0..3);
     let (moment, wall) = at(5);
-    node.writer = JournalWriter::open(node.recorder.clone(), Box::new(disk.clone()), moment, wall).expect("disk space");
+    node.writer = JournalWriter::open(node.recorder.clone(), Box::new(disk.clone()), moment, wall)
+        .expect("disk space");
     record_seconds(&mut node, &recording, 5..7);
-    assert_eq!(node.history().0, [(0, 0.0), (1, 1.0), (2, 2.0), (5, 5.0), (6, 6.0)]);
-    assert_eq!(TestNode::start(&disk, 9).expect("no power cut").history(), node.history());
+    assert_eq!(
+        node.history().0,
+        [(0, 0.0), (1, 1.0), (2, 2.0), (5, 5.0), (6, 6.0)]
+    );
+    assert_eq!(
+        TestNode::start(&disk, 9).expect("no power cut").history(),
+        node.history()
+    );
 }
 
 #[test]
@@ -284,19 +408,36 @@ fn unflushed_chunks_stay_when_open_chunks_exceed_the_usual_limit() {
     let mut head = Head::default();
     let segments = 24;
     // Each tag weighs as much as ten samples, so these samples fill a chunk.
-    let samples: Vec<_> =
-        (0..23_000).map(|tag| TagSample { tag, time_ms: 0, value: StoredValue::from_columns(Some(0.0), None, 1) }).collect();
-    for (number, body) in
-        (0..).zip([RecordBody::Chunk(ChunkHeader::default()), RecordBody::Samples(samples), RecordBody::Chunk(ChunkHeader::default())])
-    {
+    let samples: Vec<_> = (0..23_000)
+        .map(|tag| TagSample {
+            tag,
+            time_ms: 0,
+            value: StoredValue::from_columns(Some(0.0), None, 1),
+        })
+        .collect();
+    for (number, body) in (0..).zip([
+        RecordBody::Chunk(ChunkHeader::default()),
+        RecordBody::Samples(samples),
+        RecordBody::Chunk(ChunkHeader::default()),
+    ]) {
         for segment in 0..segments {
             let record = Record {
-                stream: StreamId { segment: format!("hall-{segment}"), epoch: Epoch(1) },
+                stream: StreamId {
+                    segment: format!("hall-{segment}"),
+                    epoch: Epoch(1),
+                },
                 number,
                 until_ms: 0,
                 body: body.clone(),
             };
-            head.append(record, RecordLocation { file: 0, offset: 0, length: 1 });
+            head.append(
+                record,
+                RecordLocation {
+                    file: 0,
+                    offset: 0,
+                    length: 1,
+                },
+            );
             evict_excess(&mut head);
         }
     }
@@ -307,13 +448,36 @@ fn unflushed_chunks_stay_when_open_chunks_exceed_the_usual_limit() {
 fn large_round_is_divided_by_time() {
     let value = labkeeper_history::stored_value::StoredValue::from_columns(Some(0.0), None, 1);
     let split = |samples: &[(u32, i64)]| -> Vec<(Vec<(u32, i64)>, i64)> {
-        let samples = samples.iter().map(|&(tag, time_ms)| TagSample { tag, time_ms, value: value.clone() }).collect();
-        let pairs = |part: Vec<TagSample>| part.iter().map(|sample| (sample.tag, sample.time_ms)).collect();
-        split_by_time(samples, 3).into_iter().map(|(part, complete_ms)| (pairs(part), complete_ms)).collect()
+        let samples = samples
+            .iter()
+            .map(|&(tag, time_ms)| TagSample {
+                tag,
+                time_ms,
+                value: value.clone(),
+            })
+            .collect();
+        let pairs = |part: Vec<TagSample>| {
+            part.iter()
+                .map(|sample| (sample.tag, sample.time_ms))
+                .collect()
+        };
+        split_by_time(samples, 3)
+            .into_iter()
+            .map(|(part, complete_ms)| (pairs(part), complete_ms))
+            .collect()
     };
     let parts = split(&[(1, 10), (1, 20), (1, 30), (2, 10), (2, 20)]);
-    assert_eq!(parts, [(vec![(1, 10), (2, 10)], 19), (vec![(1, 20), (1, 30), (2, 20)], i64::MAX)]);
+    assert_eq!(
+        parts,
+        [
+            (vec![(1, 10), (2, 10)], 19),
+            (vec![(1, 20), (1, 30), (2, 20)], i64::MAX)
+        ]
+    );
     // A millisecond that exceeds one record is complete only with its last record.
-    assert_eq!(split(&[(1, 5), (2, 5), (3, 5), (4, 5)]), [(vec![(1, 5), (2, 5), (3, 5)], 4), (vec![(4, 5)], i64::MAX)]);
+    assert_eq!(
+        split(&[(1, 5), (2, 5), (3, 5), (4, 5)]),
+        [(vec![(1, 5), (2, 5), (3, 5)], 4), (vec![(4, 5)], i64::MAX)]
+    );
     assert_eq!(split(&[]), [(vec![], i64::MAX)]);
 }

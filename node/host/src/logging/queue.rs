@@ -1,10 +1,12 @@
-//! A bounded queue between the threads that log and the one thread that writes. When it is full, new lines are dropped and counted.
+//! A bounded queue between the threads that log and the one thread that writes. When it is full,
+//! new lines are dropped and counted.
 
 use parking_lot::{Condvar, Mutex};
 use std::io::{self, Write};
 use std::time::Duration;
 
-/// The capacity: about 15,000 lines. That is one for each tag of a large site, or days of a quiet node.
+/// The capacity: about 15,000 lines. That is one for each tag of a large site, or days of a quiet
+/// node.
 const BYTES_MAX: usize = 4 << 20;
 
 pub(super) struct LogQueue {
@@ -21,7 +23,14 @@ struct State {
 
 impl LogQueue {
     pub(super) const fn new() -> Self {
-        Self { state: Mutex::new(State { lines: Vec::new(), bytes: 0, dropped: 0 }), changed: Condvar::new() }
+        Self {
+            state: Mutex::new(State {
+                lines: Vec::new(),
+                bytes: 0,
+                dropped: 0,
+            }),
+            changed: Condvar::new(),
+        }
     }
 
     /// Queues a complete line, or drops it. Never waits for the output.
@@ -36,10 +45,12 @@ impl LogQueue {
         self.changed.notify_all();
     }
 
-    /// Waits for lines and passes each to `write`. Returns the number of lines that were dropped since the last call.
+    /// Waits for lines and passes each to `write`. Returns the number of lines that were dropped
+    /// since the last call.
     pub(super) fn write_queued(&self, mut write: impl FnMut(&[u8])) -> u64 {
         let mut state = self.state.lock();
-        self.changed.wait_while(&mut state, |state| state.lines.is_empty());
+        self.changed
+            .wait_while(&mut state, |state| state.lines.is_empty());
         let lines = std::mem::take(&mut state.lines);
         drop(state);
         for line in lines {
@@ -49,13 +60,18 @@ impl LogQueue {
         self.changed.notify_all();
         let mut state = self.state.lock();
         // Keep the count until there is space for the line that reports it.
-        if state.bytes > BYTES_MAX / 2 { 0 } else { std::mem::take(&mut state.dropped) }
+        if state.bytes > BYTES_MAX / 2 {
+            0
+        } else {
+            std::mem::take(&mut state.dropped)
+        }
     }
 
     /// Waits until all lines are written. Returns whether that happened in time.
     pub(super) fn wait_until_empty(&self, timeout: Duration) -> bool {
         let mut state = self.state.lock();
-        self.changed.wait_while_for(&mut state, |state| state.bytes > 0, timeout);
+        self.changed
+            .wait_while_for(&mut state, |state| state.bytes > 0, timeout);
         state.bytes == 0
     }
 }

@@ -1,4 +1,5 @@
-//! Copies the arrays that clients use from their owners. A tag's sample is only a summary, which shows when the array has changed.
+//! Copies the arrays that clients use from their owners. A tag's sample is only a summary, which
+//! shows when the array has changed.
 
 use super::hub::Hub;
 use futures::StreamExt as _;
@@ -15,25 +16,32 @@ use tokio::time::{sleep, timeout};
 const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause after a failed transfer, so that an overloaded owner is not asked again at once.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The smallest channel of an array that has grown. That many doubles fit into the 16 KiB that older clients accept by default.
+/// The smallest channel of an array that has grown. That many doubles fit into the 16 KiB that
+/// older clients accept by default.
 const GROWN_CAPACITY_MIN: usize = 2_000;
-/// The factor of the room that an array gets when it grows. A trace then outgrows three more channels on its way to a million points.
+/// The factor of the room that an array gets when it grows. A trace then outgrows three more
+/// channels on its way to a million points.
 const GROWTH_FACTOR: usize = 8;
 
 /// The element type and the capacity of an array's channels.
 pub(super) type Layout = (ElementType, u32);
 
-/// Returns the layout for new elements. It is exact at first, because some clients take it for the array's shape. A change disconnects the
-/// clients, so an array that has grown gets room for more.
+/// Returns the layout for new elements. It is exact at first, because some clients take it for the
+/// array's shape. A change disconnects the clients, so an array that has grown gets room for more.
 pub(super) fn layout(previous: Option<Layout>, elements: &Elements) -> Layout {
     let count = elements.count().max(1);
     let capacity = match previous.filter(|(element, _)| *element == elements.element) {
         None => count,
         Some((_, capacity)) if count <= capacity as usize => capacity as usize,
         // A client may ask for the whole capacity as doubles, with their properties.
-        Some(_) => (GROWTH_FACTOR * count).clamp(GROWN_CAPACITY_MIN, VALUE_BYTES_MAX / (size_of::<f64>() + 1)).max(count),
+        Some(_) => (GROWTH_FACTOR * count)
+            .clamp(GROWN_CAPACITY_MIN, VALUE_BYTES_MAX / (size_of::<f64>() + 1))
+            .max(count),
     };
-    (elements.element, u32::try_from(capacity).unwrap_or(u32::MAX))
+    (
+        elements.element,
+        u32::try_from(capacity).unwrap_or(u32::MAX),
+    )
 }
 
 #[derive(Default)]
@@ -54,30 +62,48 @@ impl ArrayCopy {
         (self.is_fetching, self.summary) = (true, summary);
         let (hub, path) = (Arc::clone(hub), path.clone());
         tokio::spawn(async move {
-            let elements = timeout(FETCH_TIMEOUT, fetch(&hub, &path)).await.unwrap_or_else(|_| Err("the owner is too slow".to_owned()));
+            let elements = timeout(FETCH_TIMEOUT, fetch(&hub, &path))
+                .await
+                .unwrap_or_else(|_| Err("the owner is too slow".to_owned()));
             let has_failed = elements.is_err();
             hub.change_tag(&path, |entry| {
                 entry.derived_from = None;
-                entry.array.iter_mut().for_each(|copy| copy.elements = Some(elements.clone()));
+                entry
+                    .array
+                    .iter_mut()
+                    .for_each(|copy| copy.elements = Some(elements.clone()));
             });
             if has_failed {
                 sleep(RETRY_DELAY).await;
             }
-            hub.change_tag(&path, |entry| entry.array.iter_mut().for_each(|copy| copy.is_fetching = false));
+            hub.change_tag(&path, |entry| {
+                entry
+                    .array
+                    .iter_mut()
+                    .for_each(|copy| copy.is_fetching = false)
+            });
         });
     }
 }
 
 async fn fetch(hub: &Hub, path: &TagPath) -> Result<Arc<Elements>, String> {
-    let request = v1::GetArrayRequest { tag: path.to_string(), ..Default::default() };
-    let mut parts = labkeeper_api::arrays::get(&hub.services, request).await.map_err(|error| error.message)?;
+    let request = v1::GetArrayRequest {
+        tag: path.to_string(),
+        ..Default::default()
+    };
+    let mut parts = labkeeper_api::arrays::get(&hub.services, request)
+        .await
+        .map_err(|error| error.message)?;
     let (mut element, mut bytes) = (None, vec![]);
     while let Some(part) = parts.next().await {
         let part = part.map_err(|error| error.message)?;
         element = element.or(ElementType::parse(&part.element));
         bytes.extend_from_slice(&part.data);
     }
-    Ok(Arc::new(Elements { element: element.ok_or("the owner has not read the array")?, bytes }))
+    Ok(Arc::new(Elements {
+        element: element.ok_or("the owner has not read the array")?,
+        bytes,
+    }))
 }
 
 #[cfg(test)]
@@ -88,7 +114,13 @@ mod tests {
     fn channel_is_exact_until_its_array_grows_and_never_shrinks() {
         let mut last = None;
         let capacities = [100, 100, 101, 2_000, 0, 2_001].map(|count| {
-            let next = layout(last, &Elements { element: ElementType::U8, bytes: vec![0; count] });
+            let next = layout(
+                last,
+                &Elements {
+                    element: ElementType::U8,
+                    bytes: vec![0; count],
+                },
+            );
             last = Some(next);
             next.1
         });

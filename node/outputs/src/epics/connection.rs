@@ -1,4 +1,5 @@
-//! Moves bytes between one client's socket and its session. A client that does not read stops only its own session.
+//! Moves bytes between one client's socket and its session. A client that does not read stops only
+//! its own session.
 
 use super::client::Client;
 use super::hub::Hub;
@@ -9,7 +10,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-/// The room for one read. It holds about 300 requests to create a channel, which take a millisecond.
+/// The room for one read. It holds about 300 requests to create a channel, which take a
+/// millisecond.
 const READ_BYTES: usize = 16 << 10;
 
 pub(super) struct Connection {
@@ -27,24 +29,30 @@ impl Connection {
     pub(super) async fn serve(mut self, mut stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let (mut steps, stalls) = (self.hub.steps.subscribe(), self.hub.stalls.count());
-        let (mut input, mut output, mut reviews, mut is_posted) = (vec![], vec![], *steps.borrow(), true);
+        let (mut input, mut output, mut reviews, mut is_posted) =
+            (vec![], vec![], *steps.borrow(), true);
         self.session.greet(&mut output);
         loop {
             if self.hub.stalls.count() != stalls {
                 stream.set_zero_linger()?;
-                return Err(io::Error::other("the node stood still, so the client's unread requests are too old"));
+                return Err(io::Error::other(
+                    "the node stood still, so the client's unread requests are too old",
+                ));
             }
             let handled = self.handle_input(&mut input, &mut output);
             if std::mem::replace(&mut reviews, *steps.borrow()) != reviews {
                 if !self.client.begin_review() {
-                    return Err(io::Error::other("the site has stopped admitting the client"));
+                    return Err(io::Error::other(
+                        "the site has stopped admitting the client",
+                    ));
                 }
                 self.session.review(&mut self.client, &mut output);
             }
             is_posted = is_posted || self.session.post(&mut output);
             let is_full = output.len() >= OUTPUT_BYTES_HIGH;
             stream.write_all(&output).await?;
-            handled.map_err(|Malformed(reason)| io::Error::new(io::ErrorKind::InvalidData, reason))?;
+            handled
+                .map_err(|Malformed(reason)| io::Error::new(io::ErrorKind::InvalidData, reason))?;
             output.clear();
             output.shrink_to(2 * OUTPUT_BYTES_HIGH);
             input.reserve(READ_BYTES);
@@ -72,7 +80,10 @@ impl Connection {
     fn handle_input(&mut self, input: &mut Vec<u8>, output: &mut Vec<u8>) -> Result<(), Malformed> {
         let mut consumed = 0;
         while output.len() < OUTPUT_BYTES_HIGH {
-            match self.session.receive(&input[consumed..], &mut self.client, output)? {
+            match self
+                .session
+                .receive(&input[consumed..], &mut self.client, output)?
+            {
                 0 => break,
                 length => consumed += length,
             }

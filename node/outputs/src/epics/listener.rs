@@ -1,5 +1,5 @@
-//! The sockets of one protocol: accepts connections, answers searches and sends beacons. Addresses that the site does not admit get no
-//! response at all.
+//! The sockets of one protocol: accepts connections, answers searches and sends beacons. Addresses
+//! that the site does not admit get no response at all.
 
 use super::client::Client;
 use super::connection::Connection;
@@ -22,12 +22,14 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// The most connections of one protocol, and of one address. A control room has a few hundred programs, and a gateway needs only one.
+/// The most connections of one protocol, and of one address. A control room has a few hundred
+/// programs, and a gateway needs only one.
 const CONNECTIONS_MAX: usize = 1_024;
 const CONNECTIONS_PER_ADDRESS_MAX: usize = 256;
 /// The pause after an error of a socket, such as a lack of file descriptors.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
-/// The interval between beacons doubles from the first to the second value, as an IOC's does. Clients search again when it is short.
+/// The interval between beacons doubles from the first to the second value, as an IOC's does.
+/// Clients search again when it is short.
 const BEACON_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const BEACON_INTERVAL_MAX: Duration = Duration::from_secs(15);
 
@@ -36,15 +38,21 @@ pub(super) struct Listener {
     interface: Interface,
     tcp: TcpListener,
     server: SocketAddrV4,
-    /// The first socket has the node's own address and sends all datagrams. The others receive broadcasts.
+    /// The first socket has the node's own address and sends all datagrams. The others receive
+    /// broadcasts.
     udp: Vec<UdpSocket>,
     beacon_port: u16,
     guid: Guid,
 }
 
 impl Listener {
-    /// Binds the ports. If an IOC on this host has the usual TCP port, a free one is used, and search replies name it.
-    pub(super) fn bind(listen: EpicsListen, interface: Interface, protocol: Protocol) -> io::Result<Self> {
+    /// Binds the ports. If an IOC on this host has the usual TCP port, a free one is used, and
+    /// search replies name it.
+    pub(super) fn bind(
+        listen: EpicsListen,
+        interface: Interface,
+        protocol: Protocol,
+    ) -> io::Result<Self> {
         let (udp_port, tcp_port, beacon_port) = match protocol {
             Protocol::Ca => (listen.ca_port, listen.ca_port, listen.ca_port + 1),
             Protocol::Pva => (listen.pva_port, listen.pva_port - 1, listen.pva_port),
@@ -53,18 +61,34 @@ impl Listener {
         let server = SocketAddrV4::new(listen.address, tcp.local_addr()?.port());
         // Some clients search at the limited broadcast address instead of the network's.
         let everyone = Some(Ipv4Addr::BROADCAST).filter(|_| !listen.address.is_loopback());
-        let addresses = [Some(listen.address), interface.broadcast, everyone].into_iter().flatten();
-        let udp = addresses.map(|address| bind_udp(SocketAddrV4::new(address, udp_port))).collect::<io::Result<_>>()?;
+        let addresses = [Some(listen.address), interface.broadcast, everyone]
+            .into_iter()
+            .flatten();
+        let udp = addresses
+            .map(|address| bind_udp(SocketAddrV4::new(address, udp_port)))
+            .collect::<io::Result<_>>()?;
         let [guid @ .., _, _, _, _] = uuid::Uuid::new_v4().into_bytes();
         tracing::info!(protocol = protocol.as_str(), address = %server, search_port = udp_port, "listening for EPICS clients");
-        Ok(Self { protocol, interface, tcp, server, udp, beacon_port, guid })
+        Ok(Self {
+            protocol,
+            interface,
+            tcp,
+            server,
+            udp,
+            beacon_port,
+            guid,
+        })
     }
 
     pub(super) async fn serve(self, hub: Arc<Hub>) {
         tokio::join!(
             self.accept(&hub),
             self.send_beacons(&hub),
-            join_all(self.udp.iter().map(|socket| self.answer_searches(&hub, socket)))
+            join_all(
+                self.udp
+                    .iter()
+                    .map(|socket| self.answer_searches(&hub, socket))
+            )
         );
     }
 
@@ -79,10 +103,16 @@ impl Listener {
                 addresses.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
             }
             let (sender, completions) = mpsc::unbounded_channel();
-            let Some(client) = Client::admit(hub, self.protocol, *peer.ip(), Some(sender)) else { continue };
+            let Some(client) = Client::admit(hub, self.protocol, *peer.ip(), Some(sender)) else {
+                continue;
+            };
             let protocol = self.protocol.as_str();
             if tasks.len() >= CONNECTIONS_MAX
-                || addresses.values().filter(|address| *address == peer.ip()).count() >= CONNECTIONS_PER_ADDRESS_MAX
+                || addresses
+                    .values()
+                    .filter(|address| *address == peer.ip())
+                    .count()
+                    >= CONNECTIONS_PER_ADDRESS_MAX
             {
                 tracing::warn!(protocol, %peer, "an EPICS client is refused, because there are too many connections");
                 sleep(ERROR_PAUSE).await;
@@ -92,7 +122,13 @@ impl Listener {
                 Protocol::Ca => Box::new(CaSession::new(self.server.port())),
                 Protocol::Pva => Box::new(PvaSession::new(self.guid, self.server.port())),
             };
-            let serving = Connection { hub: Arc::clone(hub), session, client, completions }.serve(stream);
+            let serving = Connection {
+                hub: Arc::clone(hub),
+                session,
+                client,
+                completions,
+            }
+            .serve(stream);
             let task = tasks.spawn(async move {
                 let is_own_decision = |error: &io::Error| error.raw_os_error().is_none();
                 if let Some(reason) = serving.await.err().filter(is_own_decision) {
@@ -110,10 +146,15 @@ impl Listener {
                 sleep(ERROR_PAUSE).await;
                 continue;
             };
-            let Some(mut client) = Client::admit(hub, self.protocol, *peer.ip(), None) else { continue };
+            let Some(mut client) = Client::admit(hub, self.protocol, *peer.ip(), None) else {
+                continue;
+            };
             let (searches, port) = (&datagram[..length], self.server.port());
             let replies = match self.protocol {
-                Protocol::Ca => ca::search::answer(searches, port, &mut client).map(|reply| (peer.port(), reply)).into_iter().collect(),
+                Protocol::Ca => ca::search::answer(searches, port, &mut client)
+                    .map(|reply| (peer.port(), reply))
+                    .into_iter()
+                    .collect(),
                 Protocol::Pva => pva::search::answer(searches, self.guid, port, &mut client),
             };
             for (port, reply) in replies {
@@ -123,20 +164,32 @@ impl Listener {
         }
     }
 
-    /// Sends beacons, and starts again at the shortest interval whenever this node begins to answer for a segment.
+    /// Sends beacons, and starts again at the shortest interval whenever this node begins to answer
+    /// for a segment.
     async fn send_beacons(&self, hub: &Hub) {
         let (mut takeovers, mut interval) = (hub.takeovers.subscribe(), BEACON_INTERVAL_MIN);
         for number in (0..=u32::MAX).cycle() {
             let beacon = match self.protocol {
                 Protocol::Ca => ca::search::beacon(self.server, number),
-                Protocol::Pva => pva::search::beacon(self.guid, self.server.port(), number, *takeovers.borrow()),
+                Protocol::Pva => {
+                    pva::search::beacon(self.guid, self.server.port(), number, *takeovers.borrow())
+                }
             };
-            for address in hub.publications().beacon_addresses(self.protocol, self.interface.broadcast) {
+            for address in hub
+                .publications()
+                .beacon_addresses(self.protocol, self.interface.broadcast)
+            {
                 // Ignore the error: clients also search without beacons, only less often.
-                let _ = self.udp[0].send_to(&beacon, (address, self.beacon_port)).await;
+                let _ = self.udp[0]
+                    .send_to(&beacon, (address, self.beacon_port))
+                    .await;
             }
             let has_taken_over = timeout(interval, takeovers.changed()).await.is_ok();
-            interval = if has_taken_over { BEACON_INTERVAL_MIN } else { BEACON_INTERVAL_MAX.min(2 * interval) };
+            interval = if has_taken_over {
+                BEACON_INTERVAL_MIN
+            } else {
+                BEACON_INTERVAL_MAX.min(2 * interval)
+            };
         }
     }
 }
@@ -152,7 +205,12 @@ fn bind_tcp(address: Ipv4Addr, port: u16) -> io::Result<TcpListener> {
 
 /// Binds a port that all EPICS servers of a host share.
 fn bind_udp(address: SocketAddrV4) -> io::Result<UdpSocket> {
-    let socket = rustix::net::socket_with(AddressFamily::INET, SocketType::DGRAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None)?;
+    let socket = rustix::net::socket_with(
+        AddressFamily::INET,
+        SocketType::DGRAM,
+        SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
+        None,
+    )?;
     sockopt::set_socket_reuseaddr(&socket, true)?;
     sockopt::set_socket_broadcast(&socket, true)?;
     rustix::net::bind(&socket, &address)?;

@@ -1,5 +1,5 @@
-//! Detects that the whole process has stood still. A put that waited in a socket meanwhile must not become a command, because its client
-//! has given up on it or sent it elsewhere.
+//! Detects that the whole process has stood still. A put that waited in a socket meanwhile must not
+//! become a command, because its client has given up on it or sent it elsewhere.
 //!
 //! The detector has its own thread, so that a busy runtime is not mistaken for a stall.
 
@@ -22,15 +22,18 @@ impl Stalls {
     pub(super) fn start() -> io::Result<Arc<Self>> {
         let stalls = Arc::new(Self(Mutex::new((clock::boot(), 0))));
         let watched = Arc::downgrade(&stalls);
-        std::thread::Builder::new().name("epics-stalls".into()).spawn(move || {
-            while watched.upgrade().map(|stalls| stalls.count()).is_some() {
-                std::thread::sleep(TICK);
-            }
-        })?;
+        std::thread::Builder::new()
+            .name("epics-stalls".into())
+            .spawn(move || {
+                while watched.upgrade().map(|stalls| stalls.count()).is_some() {
+                    std::thread::sleep(TICK);
+                }
+            })?;
         Ok(stalls)
     }
 
-    /// Returns the number of stalls so far. It includes one that has just ended, even if the thread has not run again yet.
+    /// Returns the number of stalls so far. It includes one that has just ended, even if the thread
+    /// has not run again yet.
     pub(super) fn count(&self) -> u64 {
         let (running_at, count) = &mut *self.0.lock();
         let now = clock::boot();

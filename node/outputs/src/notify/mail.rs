@@ -1,9 +1,10 @@
-//! Sends notifications by SMTP. One mail goes to all of a route's addresses. Its `Message-ID` is derived from the notification's key, so a
-//! mailbox can detect duplicates.
+//! Sends notifications by SMTP. One mail goes to all of a route's addresses. Its `Message-ID` is
+//! derived from the notification's key, so a mailbox can detect duplicates.
 //!
-//! The server accepts mail either by the nodes' IP addresses or after a [`Login`]. It must offer STARTTLS unless the site configuration
-//! sets `tls = false`. Port 465 uses implicit TLS. Credentials are never sent without TLS. Recipients are submitted one by one, because
-//! lettre's own transport abandons a mail at the first rejected recipient.
+//! The server accepts mail either by the nodes' IP addresses or after a [`Login`]. It must offer
+//! STARTTLS unless the site configuration sets `tls = false`. Port 465 uses implicit TLS.
+//! Credentials are never sent without TLS. Recipients are submitted one by one, because lettre's
+//! own transport abandons a mail at the first rejected recipient.
 
 use super::NotifyContext;
 use super::login::Login;
@@ -27,15 +28,16 @@ use tokio::time::timeout;
 
 /// The connect timeout. Some servers are slow to greet a host whose name they cannot resolve.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout for a whole attempt. An attempt waits for about eleven server responses, of which few are slow.
+/// The timeout for a whole attempt. An attempt waits for about eleven server responses, of which
+/// few are slow.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for ending the session. It allows for one retransmission.
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The port for implicit TLS (RFC 8314).
 const IMPLICIT_TLS_PORT: u16 = 465;
 
-/// Sends a message to the addresses in `to` that have not received it yet, and records the outcome in `recipients`. Returns the permanently
-/// rejected addresses, with the reasons.
+/// Sends a message to the addresses in `to` that have not received it yet, and records the outcome
+/// in `recipients`. Returns the permanently rejected addresses, with the reasons.
 ///
 /// # Errors
 /// Fails if the mail should be retried. The error message never contains the password.
@@ -48,7 +50,9 @@ pub(super) async fn send(
 ) -> Result<Vec<String>, String> {
     let email = email(&mail.from, to, message)?;
     let login = match &mail.user {
-        Some(_) if !mail.tls => return Err("tls is false, but logging in requires an encrypted connection".to_owned()),
+        Some(_) if !mail.tls => {
+            return Err("tls is false, but logging in requires an encrypted connection".to_owned());
+        }
         Some(user) => Some(match &mail.password {
             Some(name) => Login::new(user, crate::secret::decrypt(&context.cluster, name)?),
             None => Login::read(user, context.mail_password_file.as_deref(), &context.name).await?,
@@ -56,23 +60,51 @@ pub(super) async fn send(
         None => None,
     };
     recipients.begin_attempt(fingerprint(mail, login.as_ref()));
-    let parsed = |address: String| address.parse::<Address>().map_err(|error| format!("{address}: {error}"));
-    let remaining: Vec<Address> = recipients.remaining(to).into_iter().map(parsed).collect::<Result<_, _>>()?;
+    let parsed = |address: String| {
+        address
+            .parse::<Address>()
+            .map_err(|error| format!("{address}: {error}"))
+    };
+    let remaining: Vec<Address> = recipients
+        .remaining(to)
+        .into_iter()
+        .map(parsed)
+        .collect::<Result<_, _>>()?;
     if !remaining.is_empty() {
-        let redacted = |error: &Error| login.iter().fold(describe_error(error), |text, login| login.redact(text));
-        match timeout(ATTEMPT_TIMEOUT, smtp_session(mail, login.as_ref(), &email, &remaining)).await {
-            Err(_) => return Err(format!("the delivery timed out after {} s", ATTEMPT_TIMEOUT.as_secs())),
+        let redacted = |error: &Error| {
+            login
+                .iter()
+                .fold(describe_error(error), |text, login| login.redact(text))
+        };
+        match timeout(
+            ATTEMPT_TIMEOUT,
+            smtp_session(mail, login.as_ref(), &email, &remaining),
+        )
+        .await
+        {
+            Err(_) => {
+                return Err(format!(
+                    "the delivery timed out after {} s",
+                    ATTEMPT_TIMEOUT.as_secs()
+                ));
+            }
             Ok(Err(MailError::Config(reason))) => return Err(reason),
-            Ok(Err(MailError::Smtp(error))) if error.is_permanent() => recipients.reject_all(redacted(&error)),
+            Ok(Err(MailError::Smtp(error))) if error.is_permanent() => {
+                recipients.reject_all(redacted(&error))
+            }
             Ok(Err(MailError::Smtp(error))) => return Err(redacted(&error)),
-            Ok(Ok(responses)) => recipients.record(responses.into_iter().map(|(address, rejection)| {
-                let status = match rejection {
-                    None => RecipientStatus::Accepted,
-                    Some(error) if error.is_permanent() => RecipientStatus::Rejected(redacted(&error)),
-                    Some(error) => RecipientStatus::Deferred(redacted(&error)),
-                };
-                (address, status)
-            })),
+            Ok(Ok(responses)) => {
+                recipients.record(responses.into_iter().map(|(address, rejection)| {
+                    let status = match rejection {
+                        None => RecipientStatus::Accepted,
+                        Some(error) if error.is_permanent() => {
+                            RecipientStatus::Rejected(redacted(&error))
+                        }
+                        Some(error) => RecipientStatus::Deferred(redacted(&error)),
+                    };
+                    (address, status)
+                }))
+            }
         }
     }
     recipients.outcome(to)
@@ -81,7 +113,14 @@ pub(super) async fn send(
 /// Hashes the settings that may cause a rejection, in order to detect when they change.
 fn fingerprint(mail: &MailSpec, login: Option<&Login>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (&mail.server, &mail.from, mail.tls, &mail.user, login.map(Login::secrets)).hash(&mut hasher);
+    (
+        &mail.server,
+        &mail.from,
+        mail.tls,
+        &mail.user,
+        login.map(Login::secrets),
+    )
+        .hash(&mut hasher);
     hasher.finish()
 }
 
@@ -99,8 +138,14 @@ impl From<Error> for MailError {
 }
 
 fn email(from: &str, to: &[String], message: &Message) -> Result<lettre::Message, String> {
-    let mailbox = |address: &str| address.parse::<Mailbox>().map_err(|error| format!("{address}: {error}"));
-    let domain = from.rsplit_once('@').map_or("labkeeper", |(_, domain)| domain);
+    let mailbox = |address: &str| {
+        address
+            .parse::<Mailbox>()
+            .map_err(|error| format!("{address}: {error}"))
+    };
+    let domain = from
+        .rsplit_once('@')
+        .map_or("labkeeper", |(_, domain)| domain);
     let mut email = lettre::Message::builder().from(mailbox(from)?);
     for address in to {
         email = email.to(mailbox(address)?);
@@ -108,14 +153,16 @@ fn email(from: &str, to: &[String], message: &Message) -> Result<lettre::Message
     email
         .subject(message.subject())
         .message_id(Some(message.mail_id(domain)))
-        // Without this header, the charset and transfer encoding headers have no meaning (RFC 2045, 4).
+        // Without this header, the charset and transfer encoding headers have no meaning (RFC 2045,
+        // 4).
         .header(MIME_VERSION_1_0)
         .header(ContentType::TEXT_PLAIN)
         .body(message.mail_body())
         .map_err(|error| error.to_string())
 }
 
-/// Sends one mail over a new connection to the recipients that the server accepts. Returns each recipient with its rejection, if any.
+/// Sends one mail over a new connection to the recipients that the server accepts. Returns each
+/// recipient with its rejection, if any.
 async fn smtp_session(
     mail: &MailSpec,
     login: Option<&Login>,
@@ -125,18 +172,31 @@ async fn smtp_session(
     let (host, port) = server(mail).map_err(MailError::Config)?;
     let hello = client_id(host, port).await;
     let parameters = || TlsParameters::new_rustls(host.to_owned());
-    let implicit_tls = (mail.tls && port == IMPLICIT_TLS_PORT).then(parameters).transpose()?;
+    let implicit_tls = (mail.tls && port == IMPLICIT_TLS_PORT)
+        .then(parameters)
+        .transpose()?;
     let must_upgrade = mail.tls && implicit_tls.is_none();
-    let mut connection = AsyncSmtpConnection::connect_tokio1((host, port), Some(CONNECT_TIMEOUT), &hello, implicit_tls, None).await?;
+    let mut connection = AsyncSmtpConnection::connect_tokio1(
+        (host, port),
+        Some(CONNECT_TIMEOUT),
+        &hello,
+        implicit_tls,
+        None,
+    )
+    .await?;
     if must_upgrade {
         connection.starttls(parameters()?, &hello).await?;
     }
     let result = async {
         if let Some(login) = login {
-            connection.auth(&[Mechanism::Plain, Mechanism::Login], &login.credentials()).await?;
+            connection
+                .auth(&[Mechanism::Plain, Mechanism::Login], &login.credentials())
+                .await?;
         }
         // lettre encodes non-ASCII text, so no `BODY` parameter is needed.
-        connection.command(Mail::new(email.envelope().from().cloned(), vec![])).await?;
+        connection
+            .command(Mail::new(email.envelope().from().cloned(), vec![]))
+            .await?;
         let mut responses = Vec::new();
         for address in to {
             let rejection = match connection.command(Rcpt::new(address.clone(), vec![])).await {
@@ -159,15 +219,24 @@ async fn smtp_session(
 
 /// Splits the server's address into host and port.
 fn server(mail: &MailSpec) -> Result<(&str, u16), String> {
-    let parts = mail.server.rsplit_once(':').and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
+    let parts = mail
+        .server
+        .rsplit_once(':')
+        .and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
     parts.ok_or_else(|| format!("{:?} is not host:port", mail.server))
 }
 
-/// Returns the EHLO identity, which is the local address of the route to the server. A node's name is not a domain (RFC 5321, 4.1.1.1).
-/// Connecting a UDP socket sends nothing, and only looks up the route.
+/// Returns the EHLO identity, which is the local address of the route to the server. A node's name
+/// is not a domain (RFC 5321, 4.1.1.1). Connecting a UDP socket sends nothing, and only looks up
+/// the route.
 async fn client_id(host: &str, port: u16) -> ClientId {
-    for any in [IpAddr::from(Ipv4Addr::UNSPECIFIED), Ipv6Addr::UNSPECIFIED.into()] {
-        let Ok(socket) = UdpSocket::bind((any, 0)).await else { continue };
+    for any in [
+        IpAddr::from(Ipv4Addr::UNSPECIFIED),
+        Ipv6Addr::UNSPECIFIED.into(),
+    ] {
+        let Ok(socket) = UdpSocket::bind((any, 0)).await else {
+            continue;
+        };
         if socket.connect((host, port)).await.is_ok()
             && let Ok(local) = socket.local_addr()
         {
@@ -188,22 +257,41 @@ mod tests {
     #[test]
     fn message_id_is_derived_from_the_notification_key() {
         let to = ["ann@lab.org".to_owned(), "bob@lab.org".to_owned()];
-        let text = || String::from_utf8(email("lab@lab.org", &to, &message()).expect("a mail").formatted()).expect("text");
+        let text = || {
+            String::from_utf8(
+                email("lab@lab.org", &to, &message())
+                    .expect("a mail")
+                    .formatted(),
+            )
+            .expect("text")
+        };
         let id = "Message-ID: <cryo/chiller=2E=2E1/temperature/high#3#RAISED#ops#99@lab.org>";
         assert!(text().contains(id), "{}", text());
-        assert!(text().contains("To: ann@lab.org, bob@lab.org") && text().contains("\r\nMIME-Version: 1.0\r\n"), "{}", text());
+        assert!(
+            text().contains("To: ann@lab.org, bob@lab.org")
+                && text().contains("\r\nMIME-Version: 1.0\r\n"),
+            "{}",
+            text()
+        );
         assert!(email("no address", &to, &message()).is_err());
     }
 
     #[test]
     fn server_address_requires_host_and_port() {
-        let mail = |server: &str| MailSpec { server: server.into(), from: "lab@lab.org".into(), tls: true, user: None, password: None };
+        let mail = |server: &str| MailSpec {
+            server: server.into(),
+            from: "lab@lab.org".into(),
+            tls: true,
+            user: None,
+            password: None,
+        };
         assert_eq!(server(&mail("mail.lab:25")), Ok(("mail.lab", 25)));
         assert_eq!(server(&mail("[::1]:465")), Ok(("::1", 465)));
         assert!(server(&mail("mail.lab")).is_err() && server(&mail("mail.lab:smtp")).is_err());
     }
 
-    /// Strict servers reject a name without a dot or with an underscore, and a node's name may be either.
+    /// Strict servers reject a name without a dot or with an underscore, and a node's name may be
+    /// either.
     #[tokio::test]
     async fn ehlo_identity_is_the_local_address() {
         assert_eq!(client_id("127.0.0.1", 25).await.to_string(), "[127.0.0.1]");

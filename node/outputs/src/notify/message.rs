@@ -1,5 +1,6 @@
-//! Renders notifications as JSON and as mail. The output is identical for every attempt and on every node. A message about several
-//! notifications takes its top-level fields from the most urgent one.
+//! Renders notifications as JSON and as mail. The output is identical for every attempt and on
+//! every node. A message about several notifications takes its top-level fields from the most
+//! urgent one.
 
 use jiff::Timestamp as Time;
 use labkeeper_machine::notifications::{CLEARED_PREFIX, PendingNotification, TEST_TRANSITION};
@@ -8,9 +9,11 @@ use labkeeper_model::site::{Guidance, Priority, Template};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
-/// The maximum length in bytes of the text about several alarms. Chat services accept at least 2,000 characters.
+/// The maximum length in bytes of the text about several alarms. Chat services accept at least
+/// 2,000 characters.
 const SUMMARY_LEN_MAX: usize = 1_500;
-/// The maximum number of alarms that a mail lists. That many alarms are more than users read, and take at most 50 KB.
+/// The maximum number of alarms that a mail lists. That many alarms are more than users read, and
+/// take at most 50 KB.
 const LISTED_MAX: usize = 100;
 
 /// A notification as JSON. The keys are a stable interface, and absent values are `null`.
@@ -49,7 +52,11 @@ struct GuidanceJson {
 }
 
 impl Message {
-    pub(super) fn new(site: &str, pending: &PendingNotification, guidance: Option<&Guidance>) -> Self {
+    pub(super) fn new(
+        site: &str,
+        pending: &PendingNotification,
+        guidance: Option<&Guidance>,
+    ) -> Self {
         let to_json = |guidance: &Guidance| GuidanceJson {
             action: guidance.action.clone(),
             consequence: guidance.consequence.clone(),
@@ -68,8 +75,11 @@ impl Message {
             priority: pending.priority.as_str(),
             segment: pending.segment.as_ref().map(Name::to_string),
             text: pending.text.to_string(),
-            // Any 64-bit nanosecond timestamp lies between the years 1677 and 2262, which jiff can represent.
-            at: Time::from_nanosecond(i128::from(pending.at.0)).unwrap_or_default().to_string(),
+            // Any 64-bit nanosecond timestamp lies between the years 1677 and 2262, which jiff can
+            // represent.
+            at: Time::from_nanosecond(i128::from(pending.at.0))
+                .unwrap_or_default()
+                .to_string(),
             // A cleared alarm needs no action.
             guidance: guidance.filter(|_| !is_cleared).map(to_json),
             count: None,
@@ -80,15 +90,32 @@ impl Message {
 
     /// Combines notifications into one message. Returns `None` if there are none.
     pub(super) fn combine(mut all: Vec<Self>) -> Option<Self> {
-        all.sort_by(|a, b| (a.is_cleared(), a.urgency, &a.at, &a.key).cmp(&(b.is_cleared(), b.urgency, &b.at, &b.key)));
+        all.sort_by(|a, b| {
+            (a.is_cleared(), a.urgency, &a.at, &a.key).cmp(&(
+                b.is_cleared(),
+                b.urgency,
+                &b.at,
+                &b.key,
+            ))
+        });
         let first = all.first()?.clone();
         if all.len() == 1 {
             return Some(first);
         }
-        // Nodes of different builds must compute the same key, which the standard library's hasher does not guarantee.
-        let digest = Sha256::digest(all.iter().map(|message| message.key.as_str()).collect::<Vec<_>>().join("\n"));
-        let hash = digest.iter().take(8).fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));
-        // A different set of notifications needs a different key. Otherwise a receiver that drops duplicates would miss some.
+        // Nodes of different builds must compute the same key, which the standard library's hasher
+        // does not guarantee.
+        let digest = Sha256::digest(
+            all.iter()
+                .map(|message| message.key.as_str())
+                .collect::<Vec<_>>()
+                .join("\n"),
+        );
+        let hash = digest
+            .iter()
+            .take(8)
+            .fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));
+        // A different set of notifications needs a different key. Otherwise a receiver that drops
+        // duplicates would miss some.
         let key = format!("{}+{}-{hash:016x}", first.key, all.len() - 1);
         let mut text = format!("{}:", describe_counts(&all));
         let mut length = text.len();
@@ -103,7 +130,13 @@ impl Message {
         if listed < all.len() {
             text = format!("{text}\nand {} more", all.len() - listed);
         }
-        Some(Self { key, text, count: Some(all.len()), alarms: all, ..first })
+        Some(Self {
+            key,
+            text,
+            count: Some(all.len()),
+            alarms: all,
+            ..first
+        })
     }
 
     /// Returns whether this is a test notification.
@@ -122,7 +155,9 @@ impl Message {
     /// Fails if the template is invalid, which the validation of the site prevents.
     pub(super) fn json(&self, template: Option<&str>) -> Result<Vec<u8>, String> {
         match template {
-            Some(template) => Ok(Template::parse(template)?.render(|name| self.placeholder_value(name)).into_bytes()),
+            Some(template) => Ok(Template::parse(template)?
+                .render(|name| self.placeholder_value(name))
+                .into_bytes()),
             // Serializing strings and numbers under string keys cannot fail.
             None => Ok(serde_json::to_vec(self).unwrap_or_default()),
         }
@@ -130,7 +165,13 @@ impl Message {
 
     /// Returns the value of a template placeholder, or an empty string if it has none.
     fn placeholder_value(&self, name: &str) -> String {
-        let guidance = |field: fn(&GuidanceJson) -> &String| self.guidance.as_ref().map(field).cloned().unwrap_or_default();
+        let guidance = |field: fn(&GuidanceJson) -> &String| {
+            self.guidance
+                .as_ref()
+                .map(field)
+                .cloned()
+                .unwrap_or_default()
+        };
         match name {
             "key" => self.key.clone(),
             "site" => self.site.clone(),
@@ -151,10 +192,14 @@ impl Message {
         }
     }
 
-    /// Returns the subject line. The most urgent information comes first, because users scan a list of subjects.
+    /// Returns the subject line. The most urgent information comes first, because users scan a list
+    /// of subjects.
     pub(super) fn subject(&self) -> String {
-        let alarm =
-            if self.is_cleared() { format!("over: {}", self.alarm) } else { format!("{} {}", self.priority.to_uppercase(), self.alarm) };
+        let alarm = if self.is_cleared() {
+            format!("over: {}", self.alarm)
+        } else {
+            format!("{} {}", self.priority.to_uppercase(), self.alarm)
+        };
         let summary = match self.count {
             _ if self.transition == TEST_TRANSITION => "test".to_owned(),
             Some(_) => format!("{}, first {alarm}", describe_counts(&self.alarms)),
@@ -165,42 +210,83 @@ impl Message {
 
     /// Returns the body of a mail.
     pub(super) fn mail_body(&self) -> String {
-        let mut lines = if self.alarms.is_empty() { self.single_alarm_lines() } else { self.alarm_list_lines() };
-        lines.extend([String::new(), format!("A message with the same key is the same message: {}", self.key), String::new()]);
+        let mut lines = if self.alarms.is_empty() {
+            self.single_alarm_lines()
+        } else {
+            self.alarm_list_lines()
+        };
+        lines.extend([
+            String::new(),
+            format!(
+                "A message with the same key is the same message: {}",
+                self.key
+            ),
+            String::new(),
+        ]);
         lines.join("\r\n")
     }
 
     fn single_alarm_lines(&self) -> Vec<String> {
         let mut lines = vec![self.text.clone(), String::new()];
         if self.transition != TEST_TRANSITION {
-            lines.push(format!("{}, occurrence {}: {}, {}", self.alarm, self.occurrence, self.transition, self.state));
+            lines.push(format!(
+                "{}, occurrence {}: {}, {}",
+                self.alarm, self.occurrence, self.transition, self.state
+            ));
         }
-        lines.push(format!("at {}, priority {}, site {}, route {}", self.at, self.priority, self.site, self.route));
+        lines.push(format!(
+            "at {}, priority {}, site {}, route {}",
+            self.at, self.priority, self.site, self.route
+        ));
         if let Some(guidance) = &self.guidance {
-            let parts = [("What to do", &guidance.action), ("Otherwise", &guidance.consequence), ("See", &guidance.link)];
-            lines.extend(parts.into_iter().filter(|(_, text)| !text.is_empty()).map(|(label, text)| format!("{label}: {text}")));
-            lines.extend(guidance.response_time_s.map(|seconds| format!("Within: {seconds} s")));
+            let parts = [
+                ("What to do", &guidance.action),
+                ("Otherwise", &guidance.consequence),
+                ("See", &guidance.link),
+            ];
+            lines.extend(
+                parts
+                    .into_iter()
+                    .filter(|(_, text)| !text.is_empty())
+                    .map(|(label, text)| format!("{label}: {text}")),
+            );
+            lines.extend(
+                guidance
+                    .response_time_s
+                    .map(|seconds| format!("Within: {seconds} s")),
+            );
         }
         lines
     }
 
     /// Lists several alarms, one per line.
     fn alarm_list_lines(&self) -> Vec<String> {
-        let mut lines = vec![format!("{}, site {}, route {}:", describe_counts(&self.alarms), self.site, self.route), String::new()];
-        lines.extend(
-            self.alarms
-                .iter()
-                .take(LISTED_MAX)
-                .map(|message| format!("{} {} {}, {}", message.at, message.priority, message.transition, message.text)),
-        );
+        let mut lines = vec![
+            format!(
+                "{}, site {}, route {}:",
+                describe_counts(&self.alarms),
+                self.site,
+                self.route
+            ),
+            String::new(),
+        ];
+        lines.extend(self.alarms.iter().take(LISTED_MAX).map(|message| {
+            format!(
+                "{} {} {}, {}",
+                message.at, message.priority, message.transition, message.text
+            )
+        }));
         if self.alarms.len() > LISTED_MAX {
-            lines.push(format!("and {} more: labkeeper alarms", self.alarms.len() - LISTED_MAX));
+            lines.push(format!(
+                "and {} more: labkeeper alarms",
+                self.alarms.len() - LISTED_MAX
+            ));
         }
         lines
     }
 
-    /// Derives a mail's `Message-ID` from the key. `domain` is the sender's domain. Dots are escaped, because an id must not contain two
-    /// dots in a row.
+    /// Derives a mail's `Message-ID` from the key. `domain` is the sender's domain. Dots are
+    /// escaped, because an id must not contain two dots in a row.
     pub(super) fn mail_id(&self, domain: &str) -> String {
         format!("<{}@{domain}>", self.key.replace('.', "=2E"))
     }
@@ -209,7 +295,13 @@ impl Message {
 /// Describes how many alarms are active and how many have cleared.
 fn describe_counts(all: &[Message]) -> String {
     let cleared = all.iter().filter(|message| message.is_cleared()).count();
-    let alarms = |count: usize| if count == 1 { "1 alarm".to_owned() } else { format!("{count} alarms") };
+    let alarms = |count: usize| {
+        if count == 1 {
+            "1 alarm".to_owned()
+        } else {
+            format!("{count} alarms")
+        }
+    };
     match (all.len() - cleared, cleared) {
         (active, 0) => alarms(active),
         (0, cleared) => format!("{} over", alarms(cleared)),
@@ -260,24 +352,52 @@ pub(super) mod tests {
             "priority": "high", "segment": "cryo", "text": "cryo/chiller..1/temperature/high: 30.5 degC", "at": "2026-03-01T12:00:00.123Z",
             "guidance": { "action": "Open the bypass.", "consequence": "", "response_time_s": 600, "link": "" }
         });
-        assert_eq!(serde_json::from_slice::<serde_json::Value>(&message().json(None).expect("a body")).expect("JSON"), expected);
+        assert_eq!(
+            serde_json::from_slice::<serde_json::Value>(&message().json(None).expect("a body"))
+                .expect("JSON"),
+            expected
+        );
     }
 
     #[test]
     fn mail_includes_subject_id_and_guidance() {
         let message = message();
-        assert_eq!(message.subject(), "[Lab] HIGH cryo/chiller..1/temperature/high");
-        assert_eq!(message.mail_id("lab.org"), "<cryo/chiller=2E=2E1/temperature/high#3#RAISED#ops#99@lab.org>");
+        assert_eq!(
+            message.subject(),
+            "[Lab] HIGH cryo/chiller..1/temperature/high"
+        );
+        assert_eq!(
+            message.mail_id("lab.org"),
+            "<cryo/chiller=2E=2E1/temperature/high#3#RAISED#ops#99@lab.org>"
+        );
         let text = message.mail_body();
-        assert!(text.starts_with("cryo/chiller..1/temperature/high: 30.5 degC\r\n\r\n"), "{text}");
-        assert!(text.contains("\r\nWhat to do: Open the bypass.\r\nWithin: 600 s\r\n") && !text.contains("Otherwise"), "{text}");
-        assert!(text.contains(&message.key) && text.lines().all(|line| line.len() < 998), "{text}");
+        assert!(
+            text.starts_with("cryo/chiller..1/temperature/high: 30.5 degC\r\n\r\n"),
+            "{text}"
+        );
+        assert!(
+            text.contains("\r\nWhat to do: Open the bypass.\r\nWithin: 600 s\r\n")
+                && !text.contains("Otherwise"),
+            "{text}"
+        );
+        assert!(
+            text.contains(&message.key) && text.lines().all(|line| line.len() < 998),
+            "{text}"
+        );
     }
 
     fn combined_message(count: usize) -> Message {
-        let numbered = |n: usize| Message { key: format!("{n:03}"), alarm: format!("cryo/bank-{n:03}/comm-fault"), ..message() };
+        let numbered = |n: usize| Message {
+            key: format!("{n:03}"),
+            alarm: format!("cryo/bank-{n:03}/comm-fault"),
+            ..message()
+        };
         let mut all: Vec<_> = (0..count).map(numbered).collect();
-        all[count - 1] = Message { priority: "critical", urgency: Priority::Critical, ..numbered(count - 1) };
+        all[count - 1] = Message {
+            priority: "critical",
+            urgency: Priority::Critical,
+            ..numbered(count - 1)
+        };
         Message::combine(all).expect("a message")
     }
 
@@ -290,46 +410,88 @@ pub(super) mod tests {
     #[test]
     fn several_alarms_are_combined_into_one_message() {
         let message = combined_message(30);
-        assert_eq!(message.subject(), "[Lab] 30 alarms, first CRITICAL cryo/bank-029/comm-fault");
+        assert_eq!(
+            message.subject(),
+            "[Lab] 30 alarms, first CRITICAL cryo/bank-029/comm-fault"
+        );
         assert!(
-            message.key.starts_with("029+29-") && message.key != combined_message(31).key && message.key == combined_message(30).key,
+            message.key.starts_with("029+29-")
+                && message.key != combined_message(31).key
+                && message.key == combined_message(30).key,
             "{}",
             message.key
         );
-        assert_eq!(message.mail_body().lines().filter(|line| line.contains("high RAISED, ")).count(), 29);
-        let json: serde_json::Value = serde_json::from_slice(&message.json(None).expect("a body")).expect("JSON");
-        assert_eq!((&json["count"], &json["priority"], &json["alarms"][1]["key"]), (&30.into(), &"critical".into(), &"000".into()));
+        assert_eq!(
+            message
+                .mail_body()
+                .lines()
+                .filter(|line| line.contains("high RAISED, "))
+                .count(),
+            29
+        );
+        let json: serde_json::Value =
+            serde_json::from_slice(&message.json(None).expect("a body")).expect("JSON");
+        assert_eq!(
+            (&json["count"], &json["priority"], &json["alarms"][1]["key"]),
+            (&30.into(), &"critical".into(), &"000".into())
+        );
         assert!(
             combined_message(300).text.len() < 1_550
                 && combined_message(300).text.ends_with(" more")
-                && combined_message(300).mail_body().contains("\r\nand 200 more: labkeeper alarms")
+                && combined_message(300)
+                    .mail_body()
+                    .contains("\r\nand 200 more: labkeeper alarms")
         );
-        assert_eq!(Message::combine(vec![super::tests::message()]), Some(super::tests::message()));
+        assert_eq!(
+            Message::combine(vec![super::tests::message()]),
+            Some(super::tests::message())
+        );
         assert_eq!(Message::combine(vec![]), None);
     }
 
     #[test]
     fn subject_marks_cleared_alarms() {
-        let cleared = Message { transition: "CLEARED".into(), ..message() };
-        assert_eq!(cleared.subject(), "[Lab] over: cryo/chiller..1/temperature/high");
+        let cleared = Message {
+            transition: "CLEARED".into(),
+            ..message()
+        };
+        assert_eq!(
+            cleared.subject(),
+            "[Lab] over: cryo/chiller..1/temperature/high"
+        );
         let both = Message::combine(vec![cleared, message()]).expect("a message");
-        assert_eq!(both.subject(), "[Lab] 1 alarm and 1 over, first HIGH cryo/chiller..1/temperature/high");
+        assert_eq!(
+            both.subject(),
+            "[Lab] 1 alarm and 1 over, first HIGH cryo/chiller..1/temperature/high"
+        );
     }
 
     #[test]
     fn template_placeholders_are_filled_from_the_alarm() {
-        let body = |template| String::from_utf8(message().json(Some(template)).expect("a body")).expect("text");
-        assert_eq!(body(r#"{"text": "{priority}: {action}"}"#), r#"{"text": "high: Open the bypass."}"#);
-        let every = Template::PLACEHOLDERS.map(|name| format!("\"{name}\": \"{{{name}}}\"")).join(", ");
-        let every: serde_json::Value = serde_json::from_str(&body(&format!("{{{every}}}"))).expect("JSON");
-        let empty: Vec<_> = Template::PLACEHOLDERS.into_iter().filter(|name| every[name] == "").collect();
+        let body = |template| {
+            String::from_utf8(message().json(Some(template)).expect("a body")).expect("text")
+        };
+        assert_eq!(
+            body(r#"{"text": "{priority}: {action}"}"#),
+            r#"{"text": "high: Open the bypass."}"#
+        );
+        let every = Template::PLACEHOLDERS
+            .map(|name| format!("\"{name}\": \"{{{name}}}\""))
+            .join(", ");
+        let every: serde_json::Value =
+            serde_json::from_str(&body(&format!("{{{every}}}"))).expect("JSON");
+        let empty: Vec<_> = Template::PLACEHOLDERS
+            .into_iter()
+            .filter(|name| every[name] == "")
+            .collect();
         assert_eq!(empty, ["link"], "all other placeholders have a value");
     }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// For any alarm text, the receiver gets exactly that text, in the structure that the template defines.
+        /// For any alarm text, the receiver gets exactly that text, in the structure that the
+        /// template defines.
         #[test]
         fn alarm_text_cannot_change_the_json_structure(text in any::<String>(), route in "[\"\\\\{}a-z:,\n]{0,12}") {
             let message = Message { text: text.clone(), route: route.clone(), ..message() };
@@ -339,7 +501,8 @@ pub(super) mod tests {
             prop_assert_eq!(body, expected);
         }
 
-        /// An accepted template is valid JSON, and valid JSON is accepted unless it has an unknown placeholder.
+        /// An accepted template is valid JSON, and valid JSON is accepted unless it has an unknown
+        /// placeholder.
         #[test]
         fn template_parser_accepts_exactly_valid_json(text in r#"[\[\]{}":,a0-9.\-+eE \\n]{0,12}|\{("[a\\nu0]{0,4}"(:|,| )[0-9.e\-]{0,5},?){1,2}\}|\[([0-9.eE+\-]{0,6},?){0,3}\]"#) {
             let is_json = serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok();

@@ -4,9 +4,10 @@
 //!   outbox (replicated) --due--> message --> webhook, mail --> propose Sent or Failed --> removed from the outbox, or retried
 //! ```
 //!
-//! Delivery is at least once. If a leader dies between sending a notification and recording the result, its successor sends it again with
-//! the same key. A deposed leader that has not noticed yet may also send a duplicate with the same key. The state machine decides what is
-//! sent, when, and how often it is retried. This module only sends.
+//! Delivery is at least once. If a leader dies between sending a notification and recording the
+//! result, its successor sends it again with the same key. A deposed leader that has not noticed
+//! yet may also send a duplicate with the same key. The state machine decides what is sent, when,
+//! and how often it is retried. This module only sends.
 
 mod batcher;
 mod login;
@@ -37,11 +38,12 @@ use webhook::{Endpoint, PostError, Webhooks};
 
 /// How often the outbox is checked when no log entry arrives. Retries are seconds apart.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The maximum number of concurrent webhook requests per route. If a server does not respond, 1,000 requests of 10 s each take about twenty
-/// minutes. Routes do not block each other. Mail needs no limit, because it is batched.
+/// The maximum number of concurrent webhook requests per route. If a server does not respond, 1,000
+/// requests of 10 s each take about twenty minutes. Routes do not block each other. Mail needs no
+/// limit, because it is batched.
 const CONCURRENT_POSTS_MAX: usize = 8;
-/// The timeout for recording the result of an attempt. It covers several elections. After a timeout, the notification is left to the next
-/// leader.
+/// The timeout for recording the result of an attempt. It covers several elections. After a
+/// timeout, the notification is left to the next leader.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The dependencies of the notification worker.
@@ -62,7 +64,8 @@ struct DeliveryProgress {
     recipients: RecipientTracker,
 }
 
-/// The webhook and mail senders. They are replaced when this node loses leadership with deliveries pending.
+/// The webhook and mail senders. They are replaced when this node loses leadership with deliveries
+/// pending.
 struct Senders {
     context: NotifyContext,
     webhooks: Arc<Webhooks>,
@@ -70,12 +73,13 @@ struct Senders {
     post_limits: Mutex<BTreeMap<Name, Arc<Semaphore>>>,
     posts: MessageBatcher<Name, Result<(), PostError>>,
     mails: MessageBatcher<(Name, RecipientTracker), MailResult>,
-    /// The rejection of each route's last mail. The notification about that failure inherits it, so a wrong password is not tried again.
+    /// The rejection of each route's last mail. The notification about that failure inherits it, so
+    /// a wrong password is not tried again.
     rejections: Mutex<BTreeMap<Name, RecipientTracker>>,
 }
 
-/// The result of sending a mail, and the updated recipient state. `Ok` lists the permanently rejected recipients. `Err` is the reason for a
-/// retry.
+/// The result of sending a mail, and the updated recipient state. `Ok` lists the permanently
+/// rejected recipients. `Err` is the reason for a retry.
 type MailResult = (Result<Vec<String>, String>, RecipientTracker);
 
 impl Senders {
@@ -92,16 +96,37 @@ impl Senders {
         })
     }
 
-    async fn post(&self, route: &Name, spec: &RouteSpec, messages: Vec<Message>) -> Result<(), PostError> {
-        let (Some(webhook), Some(message)) = (&spec.webhook, Message::combine(messages)) else { return Ok(()) };
+    async fn post(
+        &self,
+        route: &Name,
+        spec: &RouteSpec,
+        messages: Vec<Message>,
+    ) -> Result<(), PostError> {
+        let (Some(webhook), Some(message)) = (&spec.webhook, Message::combine(messages)) else {
+            return Ok(());
+        };
         let limit = {
-            let mut limits = self.post_limits.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(limits.entry(route.clone()).or_insert_with(|| Arc::new(Semaphore::new(CONCURRENT_POSTS_MAX))))
+            let mut limits = self
+                .post_limits
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(
+                limits
+                    .entry(route.clone())
+                    .or_insert_with(|| Arc::new(Semaphore::new(CONCURRENT_POSTS_MAX))),
+            )
         };
         // The semaphore is never closed, so `acquire` cannot fail.
         let _permit = limit.acquire().await;
         let endpoint = self.endpoint(webhook, spec)?;
-        let response = self.webhooks.post(&endpoint, &message.key, message.json(spec.template.as_deref())?).await?;
+        let response = self
+            .webhooks
+            .post(
+                &endpoint,
+                &message.key,
+                message.json(spec.template.as_deref())?,
+            )
+            .await?;
         if message.is_test() {
             record_test_response(&self.context.cluster, route, response).await;
         }
@@ -123,15 +148,30 @@ impl Senders {
             };
             headers.push((header.clone(), value));
         }
-        Ok(Endpoint { url, headers, success: spec.success.clone(), template: spec.template.clone() })
+        Ok(Endpoint {
+            url,
+            headers,
+            success: spec.success.clone(),
+            template: spec.template.clone(),
+        })
     }
 
     fn rejections(&self) -> MutexGuard<'_, BTreeMap<Name, RecipientTracker>> {
-        self.rejections.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rejections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn mail(&self, server: &MailSpec, to: &[String], messages: Vec<Message>, mut recipients: RecipientTracker) -> MailResult {
-        let Some(message) = Message::combine(messages) else { return (Ok(vec![]), recipients) };
+    async fn mail(
+        &self,
+        server: &MailSpec,
+        to: &[String],
+        messages: Vec<Message>,
+        mut recipients: RecipientTracker,
+    ) -> MailResult {
+        let Some(message) = Message::combine(messages) else {
+            return (Ok(vec![]), recipients);
+        };
         let sent = mail::send(server, to, &message, &self.context, &mut recipients).await;
         (sent, recipients)
     }
@@ -165,14 +205,24 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
     ctx.ready();
     loop {
         ctx.progress();
-        // Use the local role, and do not confirm leadership with a quorum. A partitioned leader cannot record what it has sent, which
-        // causes a duplicate. Waiting for confirmation would delay urgent notifications.
+        // Use the local role, and do not confirm leadership with a quorum. A partitioned leader
+        // cannot record what it has sent, which causes a duplicate. Waiting for confirmation would
+        // delay urgent notifications.
         if context.cluster.status().role == Role::Leader {
-            for mut delivery in context.cluster.read(|machine| due_deliveries(machine, clock::now(), &in_flight)) {
+            for mut delivery in context
+                .cluster
+                .read(|machine| due_deliveries(machine, clock::now(), &in_flight))
+            {
                 if let Some(progress) = partial.remove(&delivery.number) {
-                    delivery.progress = DeliveryProgress { posted: progress.posted || delivery.progress.posted, ..progress };
+                    delivery.progress = DeliveryProgress {
+                        posted: progress.posted || delivery.progress.posted,
+                        ..progress
+                    };
                 } else if delivery.is_about_own_route {
-                    delivery.progress.recipients = senders.rejections().remove(&delivery.route).unwrap_or_default();
+                    delivery.progress.recipients = senders
+                        .rejections()
+                        .remove(&delivery.route)
+                        .unwrap_or_default();
                 }
                 in_flight.insert(delivery.number);
                 tasks.spawn(deliver(Arc::clone(&senders), delivery));
@@ -194,7 +244,8 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
                         partial.retain(|number, _| waiting.contains(number));
                     });
                 }
-                // The supervisor restarts this worker, and the notifications in flight are sent again.
+                // The supervisor restarts this worker, and the notifications in flight are sent
+                // again.
                 Err(error) => return Err(error.into()),
             },
             changed = state_changes.changed() => if changed.is_err() { return Ok(()) },
@@ -203,18 +254,33 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
     }
 }
 
-/// Returns the deliveries that are due and not in flight, oldest first. A route with `resolved` has one webhook request at a time for each
-/// alarm, so that a return to normal cannot overtake the alarm. Batched notifications share a request.
+/// Returns the deliveries that are due and not in flight, oldest first. A route with `resolved` has
+/// one webhook request at a time for each alarm, so that a return to normal cannot overtake the
+/// alarm. Batched notifications share a request.
 fn due_deliveries(machine: &Machine, now: Timestamp, in_flight: &BTreeSet<u64>) -> Vec<Delivery> {
     let is_ordered = |pending: &PendingNotification| {
         !pending.posted
-            && machine.site().routes.get(&pending.route).is_some_and(|spec| spec.resolved && spec.webhook.is_some() && !spec.together)
+            && machine
+                .site()
+                .routes
+                .get(&pending.route)
+                .is_some_and(|spec| spec.resolved && spec.webhook.is_some() && !spec.together)
     };
-    let posting = machine.pending_notifications().filter(|pending| in_flight.contains(&pending.number) && is_ordered(pending));
-    let mut busy: BTreeSet<_> = posting.map(|pending| (pending.route.clone(), pending.alarm.clone())).collect();
-    let waiting = machine.pending_notifications().filter(|pending| pending.next <= now && !in_flight.contains(&pending.number));
-    let ready = waiting.filter(|pending| !is_ordered(pending) || busy.insert((pending.route.clone(), pending.alarm.clone())));
-    ready.filter_map(|pending| prepare_delivery(machine, pending)).collect()
+    let posting = machine
+        .pending_notifications()
+        .filter(|pending| in_flight.contains(&pending.number) && is_ordered(pending));
+    let mut busy: BTreeSet<_> = posting
+        .map(|pending| (pending.route.clone(), pending.alarm.clone()))
+        .collect();
+    let waiting = machine
+        .pending_notifications()
+        .filter(|pending| pending.next <= now && !in_flight.contains(&pending.number));
+    let ready = waiting.filter(|pending| {
+        !is_ordered(pending) || busy.insert((pending.route.clone(), pending.alarm.clone()))
+    });
+    ready
+        .filter_map(|pending| prepare_delivery(machine, pending))
+        .collect()
 }
 
 fn prepare_delivery(machine: &Machine, pending: &PendingNotification) -> Option<Delivery> {
@@ -222,7 +288,10 @@ fn prepare_delivery(machine: &Machine, pending: &PendingNotification) -> Option<
     let guidance = machine.alarm_guidance(&pending.alarm);
     Some(Delivery {
         number: pending.number,
-        progress: DeliveryProgress { posted: pending.posted, recipients: RecipientTracker::default() },
+        progress: DeliveryProgress {
+            posted: pending.posted,
+            recipients: RecipientTracker::default(),
+        },
         attempt: pending.attempts.saturating_add(1),
         route: pending.route.clone(),
         spec: site.routes.get(&pending.route)?.clone(),
@@ -232,11 +301,25 @@ fn prepare_delivery(machine: &Machine, pending: &PendingNotification) -> Option<
     })
 }
 
-/// Sends a notification through each channel of its route that has not accepted it yet, and records the result. Mail is always batched.
-/// Webhook requests are batched if the route sets `together`. Test notifications are never batched.
+/// Sends a notification through each channel of its route that has not accepted it yet, and records
+/// the result. Mail is always batched. Webhook requests are batched if the route sets `together`.
+/// Test notifications are never batched.
 async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryProgress) {
-    let Delivery { number, progress: DeliveryProgress { posted, mut recipients }, attempt, route, spec, mail, message, .. } = delivery;
-    // The cause may have been corrected at the server. Ten attempts take up to 100 minutes, which is too slow to lock an account.
+    let Delivery {
+        number,
+        progress: DeliveryProgress {
+            posted,
+            mut recipients,
+        },
+        attempt,
+        route,
+        spec,
+        mail,
+        message,
+        ..
+    } = delivery;
+    // The cause may have been corrected at the server. Ten attempts take up to 100 minutes, which
+    // is too slow to lock an account.
     if attempt > ATTEMPTS_MAX && attempt % ATTEMPTS_MAX == 1 {
         recipients.forget_rejections();
     }
@@ -245,54 +328,96 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         let sent = if posted {
             Ok(())
         } else if spec.together && !message.is_test() {
-            senders.posts.send_batched(route.clone(), message.clone(), send).await
+            senders
+                .posts
+                .send_batched(route.clone(), message.clone(), send)
+                .await
         } else {
             send(vec![message.clone()]).await
         };
-        if sent.is_ok() && !posted && spec.webhook.is_some() && !spec.email.is_empty() && !message.is_test() {
+        if sent.is_ok()
+            && !posted
+            && spec.webhook.is_some()
+            && !spec.email.is_empty()
+            && !message.is_test()
+        {
             record_posted(&senders.context.cluster, number).await;
         }
         sent
     };
     let mailing = async {
-        let Some(server) = mail.as_ref().filter(|_| !spec.email.is_empty()) else { return Ok(vec![]) };
+        let Some(server) = mail.as_ref().filter(|_| !spec.email.is_empty()) else {
+            return Ok(vec![]);
+        };
         let before = recipients.clone();
         let send = |messages| senders.mail(server, &spec.email, messages, before.clone());
         let (sent, after) = if message.is_test() {
             send(vec![message.clone()]).await
         } else {
-            senders.mails.send_batched((route.clone(), before.clone()), message.clone(), send).await
+            senders
+                .mails
+                .send_batched((route.clone(), before.clone()), message.clone(), send)
+                .await
         };
         recipients = after;
         sent.map_err(|reason| format!("mail: {reason}"))
     };
     let (posted, mailed) = tokio::join!(post, mailing);
     let is_mail_rejected = mailed.is_err() && recipients.is_rejected(&spec.email);
-    senders.rejections().insert(route.clone(), if is_mail_rejected { recipients.clone() } else { RecipientTracker::default() });
+    senders.rejections().insert(
+        route.clone(),
+        if is_mail_rejected {
+            recipients.clone()
+        } else {
+            RecipientTracker::default()
+        },
+    );
     let is_permanent = is_mail_rejected || posted.as_ref().is_err_and(|error| error.is_permanent);
     let posted = posted.map_err(|error| format!("webhook: {}", error.reason));
-    let progress = DeliveryProgress { posted: posted.is_ok(), recipients };
-    // A user who tests a route wants to see the rejected recipients, even if the others have received the message.
+    let progress = DeliveryProgress {
+        posted: posted.is_ok(),
+        recipients,
+    };
+    // A user who tests a route wants to see the rejected recipients, even if the others have
+    // received the message.
     let mailed = match mailed {
-        Ok(rejected) if !rejected.is_empty() && message.is_test() && attempt == 1 => {
-            Err(format!("mail: {}; the other recipients were notified", rejected.join("; ")))
-        }
+        Ok(rejected) if !rejected.is_empty() && message.is_test() && attempt == 1 => Err(format!(
+            "mail: {}; the other recipients were notified",
+            rejected.join("; ")
+        )),
         mailed => mailed,
     };
     let command = match (posted, mailed) {
         (Ok(()), Ok(rejected)) => {
             if !spec.email.is_empty() {
-                record_rejected_recipients(&senders.context.cluster, &route, rejected.join("; ")).await;
+                record_rejected_recipients(&senders.context.cluster, &route, rejected.join("; "))
+                    .await;
             }
-            NotificationCommand::Sent { numbers: vec![number] }
+            NotificationCommand::Sent {
+                numbers: vec![number],
+            }
         }
         (posted, mailed) => {
-            let reason = [posted.err(), mailed.err()].into_iter().flatten().collect::<Vec<_>>().join("; ");
+            let reason = [posted.err(), mailed.err()]
+                .into_iter()
+                .flatten()
+                .collect::<Vec<_>>()
+                .join("; ");
             tracing::warn!(%route, key = message.key, attempt, why = reason, "notification delivery failed");
-            if is_permanent && senders.context.cluster.read(Machine::feature_level) >= FeatureLevel::Four {
-                NotificationCommand::FailedPermanently { number, attempt, error: reason }
+            if is_permanent
+                && senders.context.cluster.read(Machine::feature_level) >= FeatureLevel::Four
+            {
+                NotificationCommand::FailedPermanently {
+                    number,
+                    attempt,
+                    error: reason,
+                }
             } else {
-                NotificationCommand::Failed { number, attempt, error: reason }
+                NotificationCommand::Failed {
+                    number,
+                    attempt,
+                    error: reason,
+                }
             }
         }
     };
@@ -300,43 +425,80 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
     (number, progress)
 }
 
-/// Records that the webhook has been called. The mail waits for seconds in its batch, and a new leader would otherwise call the webhook
-/// again. Feature level 1 has no command for this.
+/// Records that the webhook has been called. The mail waits for seconds in its batch, and a new
+/// leader would otherwise call the webhook again. Feature level 1 has no command for this.
 async fn record_posted(cluster: &Cluster, number: u64) {
     if cluster.read(Machine::feature_level) >= FeatureLevel::Two {
-        propose_result(cluster, LogCommand::Notification(NotificationCommand::Posted { number })).await;
+        propose_result(
+            cluster,
+            LogCommand::Notification(NotificationCommand::Posted { number }),
+        )
+        .await;
     }
 }
 
-/// Records the webhook's response to a test, so that `notify test` can show it. Feature levels below 3 have no command for this.
+/// Records the webhook's response to a test, so that `notify test` can show it. Feature levels
+/// below 3 have no command for this.
 async fn record_test_response(cluster: &Cluster, route: &Name, text: String) {
     if cluster.read(Machine::feature_level) >= FeatureLevel::Three {
-        propose_result(cluster, LogCommand::Notification(NotificationCommand::TestResponse { route: route.clone(), text })).await;
+        propose_result(
+            cluster,
+            LogCommand::Notification(NotificationCommand::TestResponse {
+                route: route.clone(),
+                text,
+            }),
+        )
+        .await;
     }
 }
 
-/// Records which of a route's recipients the mail server rejects, if that has changed. At feature level 1, this is only logged locally.
+/// Records which of a route's recipients the mail server rejects, if that has changed. At feature
+/// level 1, this is only logged locally.
 async fn record_rejected_recipients(cluster: &Cluster, route: &Name, reason: String) {
     let (level, recorded) = cluster.read(|machine| {
-        let record = machine.route_stats().find(|(name, _)| *name == route).map(|(_, record)| record);
-        (machine.feature_level(), record.and_then(|record| record.refused).unwrap_or_default())
+        let record = machine
+            .route_stats()
+            .find(|(name, _)| *name == route)
+            .map(|(_, record)| record);
+        (
+            machine.feature_level(),
+            record.and_then(|record| record.refused).unwrap_or_default(),
+        )
     });
     if !reason.is_empty() && recorded != reason {
         tracing::warn!(%route, why = reason, "the mail server rejected some recipients; the others were notified");
     }
     if level >= FeatureLevel::Two && recorded != reason {
-        propose_result(cluster, LogCommand::Notification(NotificationCommand::RecipientsRefused { route: route.clone(), error: reason }))
-            .await;
+        propose_result(
+            cluster,
+            LogCommand::Notification(NotificationCommand::RecipientsRefused {
+                route: route.clone(),
+                error: reason,
+            }),
+        )
+        .await;
     }
 }
 
-/// Proposes a result, and waits until this node has applied it. Otherwise the notification would appear to be due again.
+/// Proposes a result, and waits until this node has applied it. Otherwise the notification would
+/// appear to be due again.
 async fn propose_result(cluster: &Cluster, command: LogCommand) {
     let deadline = Instant::now() + PROPOSE_TIMEOUT;
-    match cluster.propose_with_retry(command, Some(deadline), |_| true).await {
+    match cluster
+        .propose_with_retry(command, Some(deadline), |_| true)
+        .await
+    {
         Ok(proposed) => {
-            let _ = timeout_at(deadline, cluster.applied().wait_for(|applied| *applied >= proposed.log_index)).await;
+            let _ = timeout_at(
+                deadline,
+                cluster
+                    .applied()
+                    .wait_for(|applied| *applied >= proposed.log_index),
+            )
+            .await;
         }
-        Err(error) => tracing::debug!(%error, "cannot record the result of a notification; its next delivery will record it"),
+        Err(error) => {
+            tracing::debug!(%error, "cannot record the result of a notification; its next delivery will record it")
+        }
     }
 }

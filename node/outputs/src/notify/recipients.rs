@@ -1,5 +1,6 @@
-//! Tracks which of a route's addresses have received a mail, and which the server has rejected. A retry for one recipient then sends no
-//! duplicate to the others. A permanent rejection (5xx, RFC 5321, 4.2.1) is rarely retried with the same settings.
+//! Tracks which of a route's addresses have received a mail, and which the server has rejected. A
+//! retry for one recipient then sends no duplicate to the others. A permanent rejection (5xx, RFC
+//! 5321, 4.2.1) is rarely retried with the same settings.
 //!
 //! This state is local to the leader, so a new leader starts over. The module does no I/O.
 
@@ -38,19 +39,37 @@ impl RecipientTracker {
 
     /// Lets the next attempt ask the server again.
     pub(super) fn forget_rejections(&mut self) {
-        self.statuses.retain(|_, status| *status == RecipientStatus::Accepted);
+        self.statuses
+            .retain(|_, status| *status == RecipientStatus::Accepted);
         self.rejection = None;
     }
 
-    /// Returns whether the server has permanently rejected the whole mail, or each address in `all`.
+    /// Returns whether the server has permanently rejected the whole mail, or each address in
+    /// `all`.
     pub(super) fn is_rejected(&self, all: &[String]) -> bool {
-        self.rejection.is_some() || all.iter().all(|address| matches!(self.statuses.get(address), Some(RecipientStatus::Rejected(_))))
+        self.rejection.is_some()
+            || all.iter().all(|address| {
+                matches!(
+                    self.statuses.get(address),
+                    Some(RecipientStatus::Rejected(_))
+                )
+            })
     }
 
-    /// Returns the addresses in `all` to send to now. Empty if the whole mail was permanently rejected.
+    /// Returns the addresses in `all` to send to now. Empty if the whole mail was permanently
+    /// rejected.
     pub(super) fn remaining(&self, all: &[String]) -> Vec<String> {
-        let is_remaining = |address: &&String| matches!(self.statuses.get(*address), None | Some(RecipientStatus::Deferred(_)));
-        if self.rejection.is_some() { vec![] } else { all.iter().filter(is_remaining).cloned().collect() }
+        let is_remaining = |address: &&String| {
+            matches!(
+                self.statuses.get(*address),
+                None | Some(RecipientStatus::Deferred(_))
+            )
+        };
+        if self.rejection.is_some() {
+            vec![]
+        } else {
+            all.iter().filter(is_remaining).cloned().collect()
+        }
     }
 
     /// Records the server's responses.
@@ -63,23 +82,47 @@ impl RecipientTracker {
         self.rejection = Some(reason);
     }
 
-    /// Returns the outcome of the mail: the addresses in `all` that were permanently rejected, with the reasons.
+    /// Returns the outcome of the mail: the addresses in `all` that were permanently rejected, with
+    /// the reasons.
     ///
     /// # Errors
-    /// Fails if a recipient is deferred, or if all are rejected. The message names the addresses and the reasons.
+    /// Fails if a recipient is deferred, or if all are rejected. The message names the addresses
+    /// and the reasons.
     pub(super) fn outcome(&self, all: &[String]) -> Result<Vec<String>, String> {
         if let Some(reason) = &self.rejection {
-            return Err(format!("{reason}; delivery is retried when the site configuration or the password changes"));
+            return Err(format!(
+                "{reason}; delivery is retried when the site configuration or the password changes"
+            ));
         }
         let describe = |select: fn(&RecipientStatus) -> Option<&String>| -> Vec<String> {
-            let describe_address = |address: &String| Some(format!("{address}: {}", select(self.statuses.get(address)?)?));
+            let describe_address = |address: &String| {
+                Some(format!(
+                    "{address}: {}",
+                    select(self.statuses.get(address)?)?
+                ))
+            };
             all.iter().filter_map(describe_address).collect()
         };
-        let deferred = describe(|status| if let RecipientStatus::Deferred(reason) = status { Some(reason) } else { None });
-        let rejected = describe(|status| if let RecipientStatus::Rejected(reason) = status { Some(reason) } else { None });
+        let deferred = describe(|status| {
+            if let RecipientStatus::Deferred(reason) = status {
+                Some(reason)
+            } else {
+                None
+            }
+        });
+        let rejected = describe(|status| {
+            if let RecipientStatus::Rejected(reason) = status {
+                Some(reason)
+            } else {
+                None
+            }
+        });
         match (deferred.is_empty(), rejected.len() < all.len()) {
             (true, true) => Ok(rejected),
-            (true, false) => Err(format!("{}; there are no other mail recipients", rejected.join("; "))),
+            (true, false) => Err(format!(
+                "{}; there are no other mail recipients",
+                rejected.join("; ")
+            )),
             (false, _) => Err([deferred, rejected].concat().join("; ")),
         }
     }
@@ -105,9 +148,15 @@ mod tests {
 
     #[test]
     fn rejected_recipient_is_reported_and_does_not_block_others() {
-        let recipients =
-            tracker_with([RecipientStatus::Accepted, RecipientStatus::Accepted, RecipientStatus::Rejected(reason("550 no such user"))]);
-        assert_eq!(recipients.outcome(&all()), Ok(vec!["gone: 550 no such user".to_owned()]));
+        let recipients = tracker_with([
+            RecipientStatus::Accepted,
+            RecipientStatus::Accepted,
+            RecipientStatus::Rejected(reason("550 no such user")),
+        ]);
+        assert_eq!(
+            recipients.outcome(&all()),
+            Ok(vec!["gone: 550 no such user".to_owned()])
+        );
         assert!(recipients.remaining(&all()).is_empty());
     }
 
@@ -118,10 +167,16 @@ mod tests {
             RecipientStatus::Deferred(reason("451 busy")),
             RecipientStatus::Rejected(reason("550 no")),
         ]);
-        assert_eq!(recipients.outcome(&all()), Err("bob: 451 busy; gone: 550 no".to_owned()));
+        assert_eq!(
+            recipients.outcome(&all()),
+            Err("bob: 451 busy; gone: 550 no".to_owned())
+        );
         assert_eq!(recipients.remaining(&all()), ["bob"]);
         recipients.record([("bob".to_owned(), RecipientStatus::Accepted)]);
-        assert_eq!(recipients.outcome(&all()), Ok(vec!["gone: 550 no".to_owned()]));
+        assert_eq!(
+            recipients.outcome(&all()),
+            Ok(vec!["gone: 550 no".to_owned()])
+        );
     }
 
     #[test]
@@ -135,8 +190,12 @@ mod tests {
         recipients.begin_attempt(2);
         assert_eq!(recipients.remaining(&all()), all());
 
-        let mut all_rejected = tracker_with([(); 3].map(|()| RecipientStatus::Rejected(reason("550 no"))));
-        assert!(all_rejected.remaining(&all()).is_empty() && all_rejected.outcome(&all()).is_err(), "no recipient has the mail");
+        let mut all_rejected =
+            tracker_with([(); 3].map(|()| RecipientStatus::Rejected(reason("550 no"))));
+        assert!(
+            all_rejected.remaining(&all()).is_empty() && all_rejected.outcome(&all()).is_err(),
+            "no recipient has the mail"
+        );
         let corrected = [all(), vec!["new".to_owned()]].concat();
         assert!(all_rejected.is_rejected(&all()) && !all_rejected.is_rejected(&corrected));
         assert_eq!(all_rejected.remaining(&corrected), ["new"]);

@@ -1,18 +1,23 @@
-//! Interprets the body of a webhook's 2xx response, because some chat services report an error with status 200. Does no I/O.
+//! Interprets the body of a webhook's 2xx response, because some chat services report an error with
+//! status 200. Does no I/O.
 
 use serde_json::Value;
 
-/// The maximum number of characters that are quoted from a response. The quote must fit into an error text of 500 bytes.
+/// The maximum number of characters that are quoted from a response. The quote must fit into an
+/// error text of 500 bytes.
 const QUOTE_CHARS_MAX: usize = 200;
-/// The minimum length of a word that is treated as a key. Shorter words of a URL, such as "send", also occur in error texts.
+/// The minimum length of a word that is treated as a key. Shorter words of a URL, such as "send",
+/// also occur in error texts.
 const KEY_LEN_MIN: usize = 8;
 
-/// Checks whether the body reports a success. `expected` is the route's `success`: a JSON object whose members the body must have, or else
-/// the whole body. Without it, only the error members `errcode` and `ok` are recognized.
+/// Checks whether the body reports a success. `expected` is the route's `success`: a JSON object
+/// whose members the body must have, or else the whole body. Without it, only the error members
+/// `errcode` and `ok` are recognized.
 pub(super) fn is_success(body: &str, expected: Option<&str>) -> bool {
     let json: Value = serde_json::from_str(body).unwrap_or_default();
     let Some(expected) = expected else {
-        return json["errcode"].as_i64().is_none_or(|code| code == 0) && json["ok"].as_bool() != Some(false);
+        return json["errcode"].as_i64().is_none_or(|code| code == 0)
+            && json["ok"].as_bool() != Some(false);
     };
     match serde_json::from_str::<Value>(expected) {
         Ok(members) if members.is_object() => has_members(&json, &members),
@@ -23,21 +28,35 @@ pub(super) fn is_success(body: &str, expected: Option<&str>) -> bool {
 fn has_members(actual: &Value, expected: &Value) -> bool {
     match expected {
         Value::Object(members) => {
-            actual.is_object() && members.iter().all(|(key, value)| actual.get(key).is_some_and(|actual| has_members(actual, value)))
+            actual.is_object()
+                && members.iter().all(|(key, value)| {
+                    actual
+                        .get(key)
+                        .is_some_and(|actual| has_members(actual, value))
+                })
         }
         _ => actual == expected,
     }
 }
 
-/// Returns the start of the body as one line. Every user can read it, so the keys in `confidential` are removed in case the server has
-/// repeated them.
+/// Returns the start of the body as one line. Every user can read it, so the keys in `confidential`
+/// are removed in case the server has repeated them.
 pub(super) fn quote(body: &str, confidential: &[&str]) -> String {
-    let words = confidential.iter().flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_'));
+    let words = confidential
+        .iter()
+        .flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_'));
     let mut keys: Vec<&str> = words.filter(|word| word.len() >= KEY_LEN_MIN).collect();
     // A key may contain a shorter one, so the longest is removed first.
     keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
-    let redacted = keys.into_iter().fold(body.to_owned(), |body, key| body.replace(key, "…"));
-    redacted.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(QUOTE_CHARS_MAX).collect()
+    let redacted = keys
+        .into_iter()
+        .fold(body.to_owned(), |body, key| body.replace(key, "…"));
+    redacted
+        .trim()
+        .chars()
+        .map(|c| if c.is_control() { ' ' } else { c })
+        .take(QUOTE_CHARS_MAX)
+        .collect()
 }
 
 #[cfg(test)]
@@ -48,10 +67,20 @@ mod tests {
 
     #[test]
     fn common_error_members_are_recognized_without_configuration() {
-        for body in ["", "ok", "[1]", r#"{"errcode":0,"errmsg":"ok"}"#, r#"{"ok":true}"#, r#"{"code":200}"#] {
+        for body in [
+            "",
+            "ok",
+            "[1]",
+            r#"{"errcode":0,"errmsg":"ok"}"#,
+            r#"{"ok":true}"#,
+            r#"{"code":200}"#,
+        ] {
             assert!(is_success(body, None), "{body}");
         }
-        for body in [r#"{"errcode":310000,"errmsg":"message refused"}"#, r#"{"ok":false}"#] {
+        for body in [
+            r#"{"errcode":310000,"errmsg":"message refused"}"#,
+            r#"{"ok":false}"#,
+        ] {
             assert!(!is_success(body, None), "{body}");
         }
     }
@@ -63,19 +92,36 @@ mod tests {
             ("delivery failed with HTTP error 413", "1", false),
             (r#"{"msg": "done", "code": 0}"#, r#"{"code":0}"#, true),
             (r#"{"code": 19021}"#, r#"{"code":0}"#, false),
-            (r#"{"result": {"sent": true, "id": 7}}"#, r#"{"result": {"sent": true}}"#, true),
+            (
+                r#"{"result": {"sent": true, "id": 7}}"#,
+                r#"{"result": {"sent": true}}"#,
+                true,
+            ),
             (r#"{"errcode": 200}"#, r#"{"errcode": 200}"#, true),
             ("<html>Log in</html>", r#"{"code":0}"#, false),
             ("", "{}", false),
         ] {
-            assert_eq!(is_success(body, Some(expected)), result, "{body} {expected}");
+            assert_eq!(
+                is_success(body, Some(expected)),
+                result,
+                "{body} {expected}"
+            );
         }
     }
 
     #[test]
     fn quote_omits_the_keys_of_the_request() {
-        let confidential = ["https://chat/send?access_token=0123456789abcdef", "Bearer tk_s3cretword"];
-        assert_eq!(quote("cannot send:\n0123456789abcdef, tk_s3cretword\n", &confidential), "cannot send: …, …");
+        let confidential = [
+            "https://chat/send?access_token=0123456789abcdef",
+            "Bearer tk_s3cretword",
+        ];
+        assert_eq!(
+            quote(
+                "cannot send:\n0123456789abcdef, tk_s3cretword\n",
+                &confidential
+            ),
+            "cannot send: …, …"
+        );
     }
 
     proptest! {

@@ -1,7 +1,9 @@
-//! Sends notifications to webhooks as one JSON POST, with the notification's key as the `Idempotency-Key` header.
+//! Sends notifications to webhooks as one JSON POST, with the notification's key as the
+//! `Idempotency-Key` header.
 //!
-//! Only a timely 2xx response whose body reports no error is a success. Redirects are failures, because the user configured that exact URL.
-//! `Retry-After` (RFC 9110, 10.2.3) pauses all messages to the URL, because chat services extend the rate limit for clients that ignore it.
+//! Only a timely 2xx response whose body reports no error is a success. Redirects are failures,
+//! because the user configured that exact URL. `Retry-After` (RFC 9110, 10.2.3) pauses all messages
+//! to the URL, because chat services extend the rate limit for clients that ignore it.
 
 use super::response;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
@@ -15,10 +17,11 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The size at which reading a response stops. Some chat services return the whole message, which has a few kilobytes.
+/// The size at which reading a response stops. Some chat services return the whole message, which
+/// has a few kilobytes.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
-/// The cap on `Retry-After`. It equals the longest retry interval, so that a message is tried several times regardless of the header's
-/// value.
+/// The cap on `Retry-After`. It equals the longest retry interval, so that a message is tried
+/// several times regardless of the header's value.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
 /// A failed request.
@@ -31,7 +34,10 @@ pub(super) struct PostError {
 
 impl From<String> for PostError {
     fn from(reason: String) -> Self {
-        Self { reason, is_permanent: false }
+        Self {
+            reason,
+            is_permanent: false,
+        }
     }
 }
 
@@ -52,18 +58,30 @@ impl Endpoint {
     fn request_headers(&self, key: &str) -> Result<HeaderMap, String> {
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        headers.insert(USER_AGENT, HeaderValue::from_static(concat!("labkeeper/", env!("CARGO_PKG_VERSION"))));
-        let configured = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        headers.insert(
+            USER_AGENT,
+            HeaderValue::from_static(concat!("labkeeper/", env!("CARGO_PKG_VERSION"))),
+        );
+        let configured = self
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         for (name, value) in configured.chain([("idempotency-key", key)]) {
-            let (Ok(header), Ok(value)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value)) else {
-                return Err(format!("the header {name} has a control character; correct its secret"));
+            let (Ok(header), Ok(value)) = (
+                HeaderName::from_bytes(name.as_bytes()),
+                HeaderValue::from_str(value),
+            ) else {
+                return Err(format!(
+                    "the header {name} has a control character; correct its secret"
+                ));
             };
             headers.insert(header, value);
         }
         Ok(headers)
     }
 
-    /// Returns the start of a response's body, without the credentials that the server may have repeated.
+    /// Returns the start of a response's body, without the credentials that the server may have
+    /// repeated.
     fn quote(&self, body: &str) -> String {
         let login = split_login(&self.url).and_then(|(_, login)| login);
         let mut confidential = vec![self.url.as_str()];
@@ -77,27 +95,39 @@ impl Endpoint {
 /// A client for any number of webhooks.
 pub(super) struct Webhooks {
     client: HttpClient,
-    /// For each URL that sent `Retry-After`: the end of the pause, and the error. There is at most one entry per route. The next request
-    /// removes expired entries.
+    /// For each URL that sent `Retry-After`: the end of the pause, and the error. There is at most
+    /// one entry per route. The next request removes expired entries.
     paused: Mutex<BTreeMap<String, (Instant, String)>>,
 }
 
 impl Webhooks {
     /// Creates a client that uses the proxies in the node's environment.
     pub(super) fn new() -> Self {
-        Self { client: HttpClient::new(RESPONSE_BYTES_MAX), paused: Mutex::default() }
+        Self {
+            client: HttpClient::new(RESPONSE_BYTES_MAX),
+            paused: Mutex::default(),
+        }
     }
 
     /// Posts a message with `key` as its idempotency key. Returns the start of the response's body.
     ///
     /// # Errors
-    /// Fails unless the server reports a success in time. The error message omits the URL, which may contain a secret.
-    pub(super) async fn post(&self, endpoint: &Endpoint, key: &str, body: Vec<u8>) -> Result<String, PostError> {
+    /// Fails unless the server reports a success in time. The error message omits the URL, which
+    /// may contain a secret.
+    pub(super) async fn post(
+        &self,
+        endpoint: &Endpoint,
+        key: &str,
+        body: Vec<u8>,
+    ) -> Result<String, PostError> {
         if let Some(reason) = self.pause_reason(&endpoint.url) {
             return Err(reason.into());
         }
         let headers = endpoint.request_headers(key)?;
-        let response = self.client.send(Method::POST, &endpoint.url, headers, body).await?;
+        let response = self
+            .client
+            .send(Method::POST, &endpoint.url, headers, body)
+            .await?;
         let reason = format!("the server answered {}", response.status().as_u16());
         if response.status().is_success() {
             let body = String::from_utf8_lossy(response.body());
@@ -107,16 +137,29 @@ impl Webhooks {
             }
             return Err(format!(
                 "{reason}, but its response is not a success: {}",
-                if quote.is_empty() { "(empty)" } else { quote.as_str() }
+                if quote.is_empty() {
+                    "(empty)"
+                } else {
+                    quote.as_str()
+                }
             )
             .into());
         }
         let now = Timestamp::from_nanosecond(clock::now().0.into()).unwrap_or_default();
         let Some(pause) = retry_after(response.headers(), now) else {
-            return Err(PostError { reason, is_permanent: is_permanent(response.status()) });
+            return Err(PostError {
+                reason,
+                is_permanent: is_permanent(response.status()),
+            });
         };
         let reason = format!("{reason} and asked to retry after {} s", pause.as_secs());
-        self.paused.lock().unwrap_or_else(PoisonError::into_inner).insert(endpoint.url.clone(), (Instant::now() + pause, reason.clone()));
+        self.paused
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(
+                endpoint.url.clone(),
+                (Instant::now() + pause, reason.clone()),
+            );
         Err(reason.into())
     }
 
@@ -128,15 +171,22 @@ impl Webhooks {
     }
 }
 
-/// Returns whether a retry would get the same status. A timeout, a conflict, an early request and a rate limit end by themselves.
+/// Returns whether a retry would get the same status. A timeout, a conflict, an early request and a
+/// rate limit end by themselves.
 fn is_permanent(status: StatusCode) -> bool {
-    status.is_redirection() || (status.is_client_error() && !matches!(status.as_u16(), 408 | 409 | 425 | 429))
+    status.is_redirection()
+        || (status.is_client_error() && !matches!(status.as_u16(), 408 | 409 | 425 | 429))
 }
 
 /// Parses `Retry-After`, which is a number of seconds or a date.
 fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    let until = |date: &str| DateTimeParser::new().parse_timestamp(date).ok().map(|date| date.duration_since(now));
+    let until = |date: &str| {
+        DateTimeParser::new()
+            .parse_timestamp(date)
+            .ok()
+            .map(|date| date.duration_since(now))
+    };
     let pause = match text.parse() {
         Ok(seconds) => Duration::from_secs(seconds),
         Err(_) => Duration::try_from(until(text)?).ok()?,
@@ -155,26 +205,47 @@ mod tests {
     use tokio::net::TcpListener;
 
     fn endpoint(url: &str) -> Endpoint {
-        Endpoint { url: url.to_owned(), ..Endpoint::default() }
+        Endpoint {
+            url: url.to_owned(),
+            ..Endpoint::default()
+        }
     }
 
     #[tokio::test]
     async fn configured_header_is_sent_and_an_error_in_a_200_response_is_a_failure() {
         let chat = |headers: HeaderMap| async move {
-            let is_known = headers.get("x-api-key").is_some_and(|key| key.as_bytes() == b"k3y");
-            if is_known { r#"{"code":0}"# } else { r#"{"code":19021}"# }
+            let is_known = headers
+                .get("x-api-key")
+                .is_some_and(|key| key.as_bytes() == b"k3y");
+            if is_known {
+                r#"{"code":0}"#
+            } else {
+                r#"{"code":19021}"#
+            }
         };
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
         let url = format!("http://{}/lab", listener.local_addr().expect("an address"));
-        let server = tokio::spawn(async move { axum::serve(listener, Router::new().route("/lab", post(chat))).await });
+        let server = tokio::spawn(async move {
+            axum::serve(listener, Router::new().route("/lab", post(chat))).await
+        });
         let webhooks = Webhooks::new();
         let mut endpoint = endpoint(&url);
-        assert_eq!(webhooks.post(&endpoint, "key", vec![]).await, Ok(r#"{"code":19021}"#.to_owned()));
+        assert_eq!(
+            webhooks.post(&endpoint, "key", vec![]).await,
+            Ok(r#"{"code":19021}"#.to_owned())
+        );
         endpoint.success = Some(r#"{"code": 0}"#.to_owned());
-        let refusal = r#"the server answered 200, but its response is not a success: {"code":19021}"#;
-        assert_eq!(webhooks.post(&endpoint, "key", vec![]).await, Err(PostError::from(refusal.to_owned())));
+        let refusal =
+            r#"the server answered 200, but its response is not a success: {"code":19021}"#;
+        assert_eq!(
+            webhooks.post(&endpoint, "key", vec![]).await,
+            Err(PostError::from(refusal.to_owned()))
+        );
         endpoint.headers = vec![("X-Api-Key".to_owned(), "k3y".to_owned())];
-        assert_eq!(webhooks.post(&endpoint, "key", vec![]).await, Ok(r#"{"code":0}"#.to_owned()));
+        assert_eq!(
+            webhooks.post(&endpoint, "key", vec![]).await,
+            Ok(r#"{"code":0}"#.to_owned())
+        );
         server.abort();
     }
 
@@ -188,8 +259,14 @@ mod tests {
     #[test]
     fn quoted_response_omits_the_login_and_the_key_in_a_template() {
         let template = Some(r#"{"token": "0123456789abcdef", "text": "{text}"}"#.to_owned());
-        let endpoint = Endpoint { template, ..endpoint("https://lab:word@pager.invalid/") };
-        assert_eq!(endpoint.quote("got Basic bGFiOndvcmQ= and 0123456789abcdef"), "got Basic …= and …");
+        let endpoint = Endpoint {
+            template,
+            ..endpoint("https://lab:word@pager.invalid/")
+        };
+        assert_eq!(
+            endpoint.quote("got Basic bGFiOndvcmQ= and 0123456789abcdef"),
+            "got Basic …= and …"
+        );
     }
 
     #[tokio::test]
@@ -201,14 +278,26 @@ mod tests {
         let webhooks = Webhooks::new();
         for scheme in ["http", "https"] {
             let reason = webhooks
-                .post(&endpoint(&format!("{scheme}://{address}/secret")), "key", vec![])
+                .post(
+                    &endpoint(&format!("{scheme}://{address}/secret")),
+                    "key",
+                    vec![],
+                )
                 .await
                 .expect_err("the port is closed")
                 .reason;
             assert!(!reason.contains("secret"), "{reason}");
-            assert!(reason.contains("refused") || reason.contains("certificates"), "{reason}");
+            assert!(
+                reason.contains("refused") || reason.contains("certificates"),
+                "{reason}"
+            );
         }
-        assert!(webhooks.post(&endpoint("http://"), "key", vec![]).await.is_err());
+        assert!(
+            webhooks
+                .post(&endpoint("http://"), "key", vec![])
+                .await
+                .is_err()
+        );
     }
 
     #[test]
@@ -218,9 +307,18 @@ mod tests {
             let headers = HeaderMap::from_iter([(RETRY_AFTER, text.parse().expect("a header"))]);
             retry_after(&headers, now).map(|pause| pause.as_secs())
         };
-        assert_eq!([pause("7"), pause(" 120 "), pause("86400")], [Some(7), Some(120), Some(600)]);
+        assert_eq!(
+            [pause("7"), pause(" 120 "), pause("86400")],
+            [Some(7), Some(120), Some(600)]
+        );
         assert_eq!(pause("Sun, 01 Mar 2026 12:00:30 GMT"), Some(30));
-        for ignored in ["0", "-1", "soon", "Sun, 01 Mar 2026 11:59:00 GMT", "99999999999999999999"] {
+        for ignored in [
+            "0",
+            "-1",
+            "soon",
+            "Sun, 01 Mar 2026 11:59:00 GMT",
+            "99999999999999999999",
+        ] {
             assert_eq!(pause(ignored), None, "{ignored}");
         }
         assert_eq!(retry_after(&HeaderMap::new(), now), None);
@@ -232,22 +330,33 @@ mod tests {
         let count = Arc::clone(&requests);
         let busy_once = move || async move {
             let is_first = count.fetch_add(1, Ordering::SeqCst) == 0;
-            if is_first { (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "1")]).into_response() } else { StatusCode::OK.into_response() }
+            if is_first {
+                (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "1")]).into_response()
+            } else {
+                StatusCode::OK.into_response()
+            }
         };
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
         let url = format!("http://{}/lab", listener.local_addr().expect("an address"));
-        let server = tokio::spawn(async { axum::serve(listener, Router::new().route("/lab", post(busy_once))).await });
+        let server = tokio::spawn(async {
+            axum::serve(listener, Router::new().route("/lab", post(busy_once))).await
+        });
         let webhooks = Webhooks::new();
         let started = Instant::now();
         for _ in 0..3 {
             assert_eq!(
                 webhooks.post(&endpoint(&url), "key", vec![]).await,
-                Err(PostError::from("the server answered 429 and asked to retry after 1 s".to_owned()))
+                Err(PostError::from(
+                    "the server answered 429 and asked to retry after 1 s".to_owned()
+                ))
             );
         }
         assert_eq!(requests.load(Ordering::SeqCst), 1);
         tokio::time::sleep_until(started + Duration::from_millis(1_500)).await;
-        assert_eq!(webhooks.post(&endpoint(&url), "key", vec![]).await, Ok(String::new()));
+        assert_eq!(
+            webhooks.post(&endpoint(&url), "key", vec![]).await,
+            Ok(String::new())
+        );
         server.abort();
     }
 }

@@ -4,10 +4,11 @@ use labkeeper_recorder::TimedValue;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio_postgres::types::ToSql;
 
-/// The size at which a statement is sent. It holds about 3,000 rows, which outweigh the round trips. A link of 256 kbit/s still carries it
-/// before the server ends the transaction as idle.
+/// The size at which a statement is sent. It holds about 3,000 rows, which outweigh the round
+/// trips. A link of 256 kbit/s still carries it before the server ends the transaction as idle.
 const BYTES_MAX: usize = 256 * 1024;
-/// The size of a row without its tag and text: the time, the number, a typical quality, and five length fields.
+/// The size of a row without its tag and text: the time, the number, a typical quality, and five
+/// length fields.
 const ROW_BYTES: usize = 48;
 
 /// The parameters of one insert statement.
@@ -24,10 +25,14 @@ pub(super) struct Columns {
 impl Columns {
     pub(super) fn push(&mut self, tag: &str, (time_ms, value): &TimedValue) {
         // PostgreSQL's `text` type cannot contain NUL.
-        let text = value.text.as_deref().map(|text| text.replace('\0', "\u{fffd}"));
+        let text = value
+            .text
+            .as_deref()
+            .map(|text| text.replace('\0', "\u{fffd}"));
         self.bytes += ROW_BYTES + tag.len() + text.as_ref().map_or(0, String::len);
         // No sample is older than 1970.
-        self.time.push(UNIX_EPOCH + Duration::from_millis(u64::try_from(*time_ms).unwrap_or(0)));
+        self.time
+            .push(UNIX_EPOCH + Duration::from_millis(u64::try_from(*time_ms).unwrap_or(0)));
         self.tag.push(tag.to_owned());
         self.value.push(value.as_number());
         self.text.push(text);
@@ -44,7 +49,13 @@ impl Columns {
 
     /// Returns the arrays in the order time, tag, value, text, quality.
     pub(super) fn parameters(&self) -> [&(dyn ToSql + Sync); 5] {
-        [&self.time, &self.tag, &self.value, &self.text, &self.quality]
+        [
+            &self.time,
+            &self.tag,
+            &self.value,
+            &self.text,
+            &self.quality,
+        ]
     }
 }
 
@@ -65,10 +76,16 @@ mod tests {
         ] {
             columns.push("cryo/a/t", &(1_767_225_599_001, value));
         }
-        assert_eq!(columns.time, [UNIX_EPOCH + Duration::from_millis(1_767_225_599_001); 4]);
+        assert_eq!(
+            columns.time,
+            [UNIX_EPOCH + Duration::from_millis(1_767_225_599_001); 4]
+        );
         assert_eq!(columns.tag, ["cryo/a/t"; 4]);
         assert_eq!(columns.value, [Some(-0.5), None, None, Some(f64::INFINITY)]);
-        assert_eq!(columns.text, [None, None, Some("\\.\n\\N\tdrop\u{fffd}".to_owned()), None]);
+        assert_eq!(
+            columns.text,
+            [None, None, Some("\\.\n\\N\tdrop\u{fffd}".to_owned()), None]
+        );
         assert_eq!(columns.quality, ["good", "bad:timeout", "good", "good"]);
     }
 

@@ -5,8 +5,9 @@
 //!                                        [{"time":"2026-12-17T09:00:00.250Z","value":4.21,"quality":"good"}, …]
 //! ```
 //!
-//! Each message carries a marker with its history stream and the time of its last sample. A node that resumes reads the last message of
-//! each subject, and so also finds the samples that were sent after the last checkpoint.
+//! Each message carries a marker with its history stream and the time of its last sample. A node
+//! that resumes reads the last message of each subject, and so also finds the samples that were
+//! sent after the last checkpoint.
 
 use labkeeper_history::StreamId;
 use labkeeper_recorder::TimedValue;
@@ -49,9 +50,11 @@ struct LastMessage {
 pub(super) struct BatchOrigin {
     /// The history stream that the samples belong to.
     pub(super) stream: StreamId,
-    /// The NATS sequence number at this history stream's last checkpoint. Later messages contain samples of this batch.
+    /// The NATS sequence number at this history stream's last checkpoint. Later messages contain
+    /// samples of this batch.
     pub(super) checkpoint_sequence: u64,
-    /// Whether the batch also has samples from before that checkpoint. A batch read from a file contains whole chunks.
+    /// Whether the batch also has samples from before that checkpoint. A batch read from a file
+    /// contains whole chunks.
     pub(super) overlaps_checkpoint: bool,
     /// Imported samples are not in time order, so all of them are sent.
     pub(super) is_imported: bool,
@@ -70,7 +73,9 @@ struct SampleJson<'s> {
 /// Formats a sample's timestamp as RFC 3339.
 fn format_time(time_ms: i64) -> humantime::Rfc3339Timestamp {
     // No sample is older than 1970.
-    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(u64::try_from(time_ms).unwrap_or(0)))
+    humantime::format_rfc3339_millis(
+        UNIX_EPOCH + Duration::from_millis(u64::try_from(time_ms).unwrap_or(0)),
+    )
 }
 
 /// Returns a tag's subject. Slashes become dots and dots become `//`, as NATS maps MQTT topics.
@@ -91,10 +96,23 @@ impl PublishedMessages {
     pub(super) fn record(&mut self, subject: &str, marker: &str, sequence: u64) {
         self.sequence = self.sequence.max(sequence);
         let mut fields = marker.rsplitn(3, '/');
-        let (until_ms, epoch) = (fields.next().and_then(|field| field.parse().ok()), fields.next().and_then(|field| field.parse().ok()));
+        let (until_ms, epoch) = (
+            fields.next().and_then(|field| field.parse().ok()),
+            fields.next().and_then(|field| field.parse().ok()),
+        );
         if let (Some(until_ms), Some(epoch), Some(segment)) = (until_ms, epoch, fields.next()) {
-            let stream = StreamId { segment: segment.to_owned(), epoch };
-            self.last.insert(subject.to_owned(), LastMessage { stream, until_ms, sequence });
+            let stream = StreamId {
+                segment: segment.to_owned(),
+                epoch,
+            };
+            self.last.insert(
+                subject.to_owned(),
+                LastMessage {
+                    stream,
+                    until_ms,
+                    sequence,
+                },
+            );
         }
     }
 
@@ -115,7 +133,13 @@ impl PublishedMessages {
         for (time_ms, stored) in samples {
             let number = stored.as_number();
             // JSON has no number for infinity.
-            let infinity = number.filter(|number| number.is_infinite()).map(|number| if number > 0.0 { "Infinity" } else { "-Infinity" });
+            let infinity = number.filter(|number| number.is_infinite()).map(|number| {
+                if number > 0.0 {
+                    "Infinity"
+                } else {
+                    "-Infinity"
+                }
+            });
             let sample = SampleJson {
                 time: format_time(*time_ms).to_string(),
                 value: number.filter(|number| number.is_finite()),
@@ -126,10 +150,20 @@ impl PublishedMessages {
             // Allow for the enclosing brackets.
             if sample.len() + 2 > bytes_max {
                 let limits = "raise max_payload of the server, and max_msg_size of the stream";
-                return Err(format!("a sample for {subject} takes {} bytes, but the message limit is {bytes_max}; {limits}", sample.len()));
+                return Err(format!(
+                    "a sample for {subject} takes {} bytes, but the message limit is {bytes_max}; {limits}",
+                    sample.len()
+                ));
             }
-            if !payload.is_empty() && payload.len() + sample.len() + 2 > PAYLOAD_BYTES_MAX.min(bytes_max) {
-                messages.push(self.message(origin, subject, std::mem::take(&mut payload), until_ms));
+            if !payload.is_empty()
+                && payload.len() + sample.len() + 2 > PAYLOAD_BYTES_MAX.min(bytes_max)
+            {
+                messages.push(self.message(
+                    origin,
+                    subject,
+                    std::mem::take(&mut payload),
+                    until_ms,
+                ));
             }
             payload.push(if payload.is_empty() { '[' } else { ',' });
             payload.push_str(&sample);
@@ -141,22 +175,47 @@ impl PublishedMessages {
         Ok(messages)
     }
 
-    fn message(&mut self, origin: &BatchOrigin, subject: &str, payload: String, until_ms: i64) -> Message {
+    fn message(
+        &mut self,
+        origin: &BatchOrigin,
+        subject: &str,
+        payload: String,
+        until_ms: i64,
+    ) -> Message {
         let StreamId { segment, epoch } = &origin.stream;
         let marker = format!("{segment}/{epoch}/{until_ms}");
         let sequence = self.sequence + 1;
         self.record(subject, &marker, sequence);
-        Message { subject: subject.to_owned(), payload: payload + "]", marker, sequence }
+        Message {
+            subject: subject.to_owned(),
+            payload: payload + "]",
+            marker,
+            sequence,
+        }
     }
 
-    /// Returns how many leading samples the NATS stream already has. Returns `None` if the subject's last message does not show that.
-    pub(super) fn count_sent(&self, origin: &BatchOrigin, subject: &str, samples: &[TimedValue]) -> Option<usize> {
+    /// Returns how many leading samples the NATS stream already has. Returns `None` if the
+    /// subject's last message does not show that.
+    pub(super) fn count_sent(
+        &self,
+        origin: &BatchOrigin,
+        subject: &str,
+        samples: &[TimedValue],
+    ) -> Option<usize> {
         if origin.is_imported {
             return Some(0);
         }
-        let last = self.last.get(subject).filter(|last| last.stream == origin.stream)?;
+        let last = self
+            .last
+            .get(subject)
+            .filter(|last| last.stream == origin.stream)?;
         let is_in_batch = last.sequence > origin.checkpoint_sequence || origin.overlaps_checkpoint;
-        Some(samples.iter().take_while(|(time_ms, _)| is_in_batch && *time_ms <= last.until_ms).count())
+        Some(
+            samples
+                .iter()
+                .take_while(|(time_ms, _)| is_in_batch && *time_ms <= last.until_ms)
+                .count(),
+        )
     }
 }
 

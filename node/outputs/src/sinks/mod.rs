@@ -1,8 +1,9 @@
-//! Forwards the history to the databases and streams in the site configuration. The leader does that, or another node if the
-//! leader does not keep all segments.
+//! Forwards the history to the databases and streams in the site configuration. The leader does
+//! that, or another node if the leader does not keep all segments.
 //!
-//! A slow or unreachable server blocks nothing. When it recovers, the missing samples are read from memory or from files, provided that
-//! they are still retained. A sink that fails or stays behind raises the alarm `system/sink/NAME`.
+//! A slow or unreachable server blocks nothing. When it recovers, the missing samples are read from
+//! memory or from files, provided that they are still retained. A sink that fails or stays behind
+//! raises the alarm `system/sink/NAME`.
 
 #[cfg(feature = "postgres")]
 mod columns;
@@ -48,7 +49,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
 /// The timeout for an alarm report. A lost report is repeated at the next check.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-const NO_SINK_NODE: &str = "no running node keeps all history: start one with segments = \"all\" under [history]";
+const NO_SINK_NODE: &str =
+    "no running node keeps all history: start one with segments = \"all\" under [history]";
 
 /// The dependencies of the sinks worker.
 #[derive(Clone)]
@@ -93,11 +95,16 @@ struct Sink {
 }
 
 impl Sink {
-    /// Updates the sink's status with the time up to which it is complete, or with the error that blocks it.
+    /// Updates the sink's status with the time up to which it is complete, or with the error that
+    /// blocks it.
     fn set_status(&self, status: Result<i64, String>) {
         let mut statuses = self.statuses.lock().unwrap_or_else(PoisonError::into_inner);
-        let sink =
-            statuses.entry(self.name.to_string()).or_insert_with(|| v1::HistorySink { name: self.name.to_string(), ..Default::default() });
+        let sink = statuses
+            .entry(self.name.to_string())
+            .or_insert_with(|| v1::HistorySink {
+                name: self.name.to_string(),
+                ..Default::default()
+            });
         match status {
             Ok(until_ms) => (sink.until_unix_ms, sink.error) = (until_ms, String::new()),
             Err(reason) => {
@@ -112,7 +119,9 @@ impl Sink {
     /// Checks whether the last status was a success.
     fn is_healthy(&self) -> bool {
         let statuses = self.statuses.lock().unwrap_or_else(PoisonError::into_inner);
-        statuses.get(self.name.as_str()).is_some_and(|sink| sink.error.is_empty())
+        statuses
+            .get(self.name.as_str())
+            .is_some_and(|sink| sink.error.is_empty())
     }
 
     async fn send(&self) -> Result<(), String> {
@@ -131,7 +140,11 @@ impl Sink {
         loop {
             let result = catch_panic(self.send()).await;
             // Reset the backoff if the sink was working, because it is likely to recover soon.
-            delay = if self.is_healthy() { RETRY_BACKOFF[0] } else { (delay * 2).min(RETRY_BACKOFF[1]) };
+            delay = if self.is_healthy() {
+                RETRY_BACKOFF[0]
+            } else {
+                (delay * 2).min(RETRY_BACKOFF[1])
+            };
             if let Err(reason) = result {
                 self.set_status(Err(reason));
             }
@@ -140,12 +153,22 @@ impl Sink {
     }
 }
 
-/// Converts a panic into an error, so that the sink reports it and retries. The supervisor does not see the tasks of individual sinks.
+/// Converts a panic into an error, so that the sink reports it and retries. The supervisor does not
+/// see the tasks of individual sinks.
 async fn catch_panic(attempt: impl Future<Output = Result<(), String>>) -> Result<(), String> {
-    AssertUnwindSafe(attempt).catch_unwind().await.unwrap_or_else(|panic| {
-        let message = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
-        Err(format!("the sink panicked: {}", message.unwrap_or("no message")))
-    })
+    AssertUnwindSafe(attempt)
+        .catch_unwind()
+        .await
+        .unwrap_or_else(|panic| {
+            let message = panic
+                .downcast_ref::<String>()
+                .map(String::as_str)
+                .or_else(|| panic.downcast_ref::<&str>().copied());
+            Err(format!(
+                "the sink panicked: {}",
+                message.unwrap_or("no message")
+            ))
+        })
 }
 
 /// Starts and stops the sinks until the task is cancelled.
@@ -155,35 +178,88 @@ async fn catch_panic(attempt: impl Future<Output = Result<(), String>>) -> Resul
 pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> {
     let mut running: BTreeMap<Name, RunningSink> = BTreeMap::new();
     ctx.ready();
-    while ctx.token().run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_some() {
+    while ctx
+        .token()
+        .run_until_cancelled(sleep(CHECK_INTERVAL))
+        .await
+        .is_some()
+    {
         ctx.progress();
         let is_leader = context.cluster.status().role == Role::Leader;
         let sink_node = find_sink_node(&context, is_leader);
         let runs_sinks = sink_node.is_some() && sink_node == context.cluster.status().node_id;
-        let wanted = if runs_sinks { context.cluster.read(|machine| machine.site().sinks.clone()) } else { BTreeMap::new() };
+        let wanted = if runs_sinks {
+            context.cluster.read(|machine| machine.site().sinks.clone())
+        } else {
+            BTreeMap::new()
+        };
         running.retain(|name, sink| wanted.get(name) == Some(&sink.spec));
-        context.statuses.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| wanted.contains_key(name.as_str()));
-        let Some(identity) = context.cluster.identity() else { continue };
+        context
+            .statuses
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .retain(|name, _| wanted.contains_key(name.as_str()));
+        let Some(identity) = context.cluster.identity() else {
+            continue;
+        };
         for (name, spec) in wanted {
             if running.contains_key(&name) {
                 continue;
             }
-            let SinksContext { cluster, recorder, statuses, passwords, .. } = context.clone();
+            let SinksContext {
+                cluster,
+                recorder,
+                statuses,
+                passwords,
+                ..
+            } = context.clone();
             // List the sink from its start, because its first attempt can take half a minute.
-            let status = v1::HistorySink { name: name.to_string(), ..Default::default() };
-            statuses.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_string(), status);
+            let status = v1::HistorySink {
+                name: name.to_string(),
+                ..Default::default()
+            };
+            statuses
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(name.to_string(), status);
             let site = labkeeper_model::CommandId(identity.site_id).to_string();
-            let sink = Sink { name: name.clone(), spec: spec.clone(), site, cluster, recorder, statuses, passwords };
+            let sink = Sink {
+                name: name.clone(),
+                spec: spec.clone(),
+                site,
+                cluster,
+                recorder,
+                statuses,
+                passwords,
+            };
             let task = AbortOnDropHandle::new(tokio::spawn(sink.run()));
-            running.insert(name, RunningSink { spec, monitor: SinkMonitor::default(), _task: task });
+            running.insert(
+                name,
+                RunningSink {
+                    spec,
+                    monitor: SinkMonitor::default(),
+                    _task: task,
+                },
+            );
         }
         if runs_sinks {
             let problems = find_problems(&mut running, &context.statuses);
-            ctx.token().run_until_cancelled(report_alarms(&context, identity.node_id, problems)).await;
-        } else if is_leader && sink_node.is_none() && !context.recorder.placement().segments.is_empty() {
+            ctx.token()
+                .run_until_cancelled(report_alarms(&context, identity.node_id, problems))
+                .await;
+        } else if is_leader
+            && sink_node.is_none()
+            && !context.recorder.placement().segments.is_empty()
+        {
             let site = context.cluster.read(|machine| machine.site().clone());
-            let problems = site.sinks.keys().map(|name| (name.clone(), Some(NO_SINK_NODE.to_owned()))).collect();
-            ctx.token().run_until_cancelled(report_alarms(&context, identity.node_id, problems)).await;
+            let problems = site
+                .sinks
+                .keys()
+                .map(|name| (name.clone(), Some(NO_SINK_NODE.to_owned())))
+                .collect();
+            ctx.token()
+                .run_until_cancelled(report_alarms(&context, identity.node_id, problems))
+                .await;
         }
     }
     Ok(())
@@ -193,17 +269,34 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
 fn find_sink_node(context: &SinksContext, is_leader: bool) -> Option<NodeId> {
     let (status, placement) = (context.cluster.status(), context.recorder.placement());
     let me = status.node_id?;
-    let leader = if is_leader { me } else { status.leader.filter(|leader| *leader != me)? };
-    context.cluster.read(|machine| placement.sink_node(me, leader, |id| machine.session(id).is_some_and(|session| session.alive)))
+    let leader = if is_leader {
+        me
+    } else {
+        status.leader.filter(|leader| *leader != me)?
+    };
+    context.cluster.read(|machine| {
+        placement.sink_node(me, leader, |id| {
+            machine.session(id).is_some_and(|session| session.alive)
+        })
+    })
 }
 
-/// Returns the alarm text of each sink, or `None` if it is up to date. Omits the sinks whose alarm stays as it is.
-fn find_problems(running: &mut BTreeMap<Name, RunningSink>, statuses: &Sinks) -> BTreeMap<Name, Option<String>> {
+/// Returns the alarm text of each sink, or `None` if it is up to date. Omits the sinks whose alarm
+/// stays as it is.
+fn find_problems(
+    running: &mut BTreeMap<Name, RunningSink>,
+    statuses: &Sinks,
+) -> BTreeMap<Name, Option<String>> {
     let statuses = statuses.lock().unwrap_or_else(PoisonError::into_inner);
     let mut problems = BTreeMap::new();
     for (name, sink) in running {
-        let Some(status) = statuses.get(name.as_str()) else { continue };
-        let problem = match sink.monitor.check(status, Instant::now(), clock::now().as_millis()) {
+        let Some(status) = statuses.get(name.as_str()) else {
+            continue;
+        };
+        let problem = match sink
+            .monitor
+            .check(status, Instant::now(), clock::now().as_millis())
+        {
             AlarmState::Clear => None,
             AlarmState::Active(text) => Some(text),
             AlarmState::Unchanged => continue,
@@ -213,14 +306,31 @@ fn find_problems(running: &mut BTreeMap<Name, RunningSink>, statuses: &Sinks) ->
     problems
 }
 
-/// Reports the alarms that differ from the replicated state. Those that do not fit into one command follow at the next check.
-async fn report_alarms(context: &SinksContext, node: NodeId, problems: BTreeMap<Name, Option<String>>) {
-    let mut reports = context.cluster.read(|machine| machine.sink_alarm_changes(problems));
+/// Reports the alarms that differ from the replicated state. Those that do not fit into one command
+/// follow at the next check.
+async fn report_alarms(
+    context: &SinksContext,
+    node: NodeId,
+    problems: BTreeMap<Name, Option<String>>,
+) {
+    let mut reports = context
+        .cluster
+        .read(|machine| machine.sink_alarm_changes(problems));
     reports.truncate(SYSTEM_REPORTS_MAX);
     let session = *context.lease_handle.session().borrow();
-    let Some(session) = session.filter(|_| !reports.is_empty()) else { return };
-    let command = LogCommand::Alarm(AlarmCommand::ReportSystem { node, session, reports });
-    if let Err(error) = context.cluster.propose(command, Instant::now() + REPORT_TIMEOUT).await {
+    let Some(session) = session.filter(|_| !reports.is_empty()) else {
+        return;
+    };
+    let command = LogCommand::Alarm(AlarmCommand::ReportSystem {
+        node,
+        session,
+        reports,
+    });
+    if let Err(error) = context
+        .cluster
+        .propose(command, Instant::now() + REPORT_TIMEOUT)
+        .await
+    {
         tracing::debug!(%error, "cannot report the alarms of sinks; will retry");
     }
 }
@@ -232,8 +342,14 @@ mod tests {
 
     #[tokio::test]
     async fn panic_of_a_sink_becomes_an_error() {
-        assert_eq!(catch_panic(lazy(|_| panic!("bad row"))).await, Err("the sink panicked: bad row".to_owned()));
-        assert_eq!(catch_panic(ready(Err("refused".to_owned()))).await, Err("refused".to_owned()));
+        assert_eq!(
+            catch_panic(lazy(|_| panic!("bad row"))).await,
+            Err("the sink panicked: bad row".to_owned())
+        );
+        assert_eq!(
+            catch_panic(ready(Err("refused".to_owned()))).await,
+            Err("refused".to_owned())
+        );
         assert_eq!(catch_panic(ready(Ok(()))).await, Ok(()));
     }
 }

@@ -1,4 +1,5 @@
-//! Configures TLS for a database, so that the server's certificate is verified as the URL's `sslmode` requires.
+//! Configures TLS for a database, so that the server's certificate is verified as the URL's
+//! `sslmode` requires.
 
 use super::sslmode::TlsOptions;
 use labkeeper_api::error::describe_error;
@@ -11,8 +12,7 @@ use std::path::Path;
 use tokio::task::spawn_blocking;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-const HANDSHAKE_REMEDY: &str =
-    "check sslmode and sslrootcert, and that the server's certificate is of X.509 version 3 and has the host in its subjectAltName";
+const HANDSHAKE_REMEDY: &str = "check sslmode and sslrootcert, and that the server's certificate is of X.509 version 3 and has the host in its subjectAltName";
 
 /// Loads the trusted certificates, if the options need any.
 ///
@@ -23,7 +23,9 @@ pub(super) async fn connector(options: &TlsOptions) -> Result<MakeRustlsConnect,
         vec![]
     } else {
         let file = options.root_file.clone();
-        spawn_blocking(move || load_certificates(file.as_deref())).await.map_err(describe_error)??
+        spawn_blocking(move || load_certificates(file.as_deref()))
+            .await
+            .map_err(describe_error)??
     };
     let mut config = Verifier::new(options.verification, trusted, is_tolerated).into_config();
     // The server requires this protocol name with `sslnegotiation=direct`.
@@ -33,10 +35,16 @@ pub(super) async fn connector(options: &TlsOptions) -> Result<MakeRustlsConnect,
 
 /// Describes a failed connection attempt, with a remedy if the TLS handshake failed.
 pub(super) fn describe_connect_error(error: &tokio_postgres::Error) -> String {
-    // The error shows its kind only in its text. If the server offers no TLS at all, the cause is not an I/O error.
-    let is_handshake = error.to_string().contains("TLS handshake") && error.source().is_some_and(|cause| cause.is::<io::Error>());
+    // The error shows its kind only in its text. If the server offers no TLS at all, the cause is
+    // not an I/O error.
+    let is_handshake = error.to_string().contains("TLS handshake")
+        && error.source().is_some_and(|cause| cause.is::<io::Error>());
     let reason = describe_error(error);
-    if is_handshake { format!("{reason}; {HANDSHAKE_REMEDY}") } else { reason }
+    if is_handshake {
+        format!("{reason}; {HANDSHAKE_REMEDY}")
+    } else {
+        reason
+    }
 }
 
 fn load_certificates(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -56,7 +64,12 @@ fn load_certificates(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>
 /// Like libpq, accepts a certificate that is itself trusted, during its validity period.
 fn is_tolerated(error: &Error) -> bool {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
-    !matches!(error, Error::InvalidCertificate(Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }))
+    !matches!(
+        error,
+        Error::InvalidCertificate(
+            Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }
+        )
+    )
 }
 
 #[cfg(test)]
@@ -78,7 +91,11 @@ mod tests {
         let mut params = CertificateParams::new(vec!["db".to_owned()]).expect("a name");
         params.is_ca = is_ca;
         params.not_after = rcgen::date_time_ymd(2030, 1, 1);
-        params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate").der().clone()
+        params
+            .self_signed(&KeyPair::generate().expect("a key"))
+            .expect("a certificate")
+            .der()
+            .clone()
     }
 
     #[test]
@@ -89,7 +106,12 @@ mod tests {
             let accepted_by = |presented: &CertificateDer<'_>, host: &'static str, now_s: u64| {
                 let host = ServerName::try_from(host).expect("a host");
                 let now = UnixTime::since_unix_epoch(Duration::from_secs(now_s));
-                [Verification::Off, Verification::Issuer, Verification::IssuerAndHost].map(|verification| {
+                [
+                    Verification::Off,
+                    Verification::Issuer,
+                    Verification::IssuerAndHost,
+                ]
+                .map(|verification| {
                     Verifier::new(verification, vec![trusted.clone()], is_tolerated)
                         .verify_server_cert(presented, &[], &host, &[], now)
                         .is_ok()
@@ -104,18 +126,32 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_failed_handshake_gets_the_remedy_for_certificates() {
-        let options = TlsOptions { attempts: vec![], verification: Verification::Off, root_file: None };
+        let options = TlsOptions {
+            attempts: vec![],
+            verification: Verification::Off,
+            root_file: None,
+        };
         // The first byte says whether the server offers TLS.
         for (response, has_remedy) in [("Sthis is not TLS", true), ("N", false), ("", false)] {
             let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
-            let url = format!("postgresql://lab@{}/history?sslmode=require", listener.local_addr().expect("an address"));
+            let url = format!(
+                "postgresql://lab@{}/history?sslmode=require",
+                listener.local_addr().expect("an address")
+            );
             let server = async {
                 let (mut socket, _) = listener.accept().await.expect("a client");
                 socket.read_u64().await.expect("a request for TLS");
-                socket.write_all(response.as_bytes()).await.expect("an open connection");
+                socket
+                    .write_all(response.as_bytes())
+                    .await
+                    .expect("an open connection");
             };
-            let (result, ()) = tokio::join!(tokio_postgres::connect(&url, connector(&options).await.expect("a connector")), server);
-            let reason = describe_connect_error(&result.map(drop).expect_err("the server is no database"));
+            let (result, ()) = tokio::join!(
+                tokio_postgres::connect(&url, connector(&options).await.expect("a connector")),
+                server
+            );
+            let reason =
+                describe_connect_error(&result.map(drop).expect_err("the server is no database"));
             assert_eq!(reason.ends_with(HANDSHAKE_REMEDY), has_remedy, "{reason}");
         }
     }
@@ -123,7 +159,11 @@ mod tests {
     #[test]
     fn missing_root_file_is_named() {
         let dir = tempfile::tempdir().expect("a directory");
-        let reason = load_certificates(Some(&dir.path().join("ca.pem"))).expect_err("there is no file");
-        assert!(reason.contains("ca.pem is not a readable PEM file"), "{reason}");
+        let reason =
+            load_certificates(Some(&dir.path().join("ca.pem"))).expect_err("there is no file");
+        assert!(
+            reason.contains("ca.pem is not a readable PEM file"),
+            "{reason}"
+        );
     }
 }

@@ -1,6 +1,8 @@
-//! Parses the parameters `sslmode` and `sslrootcert` of a PostgreSQL URL, with the meaning that they have in libpq. Does no I/O.
+//! Parses the parameters `sslmode` and `sslrootcert` of a PostgreSQL URL, with the meaning that
+//! they have in libpq. Does no I/O.
 //!
-//! `tokio-postgres` knows only three of the six modes and no root certificate, so both parameters are removed from its URL.
+//! `tokio-postgres` knows only three of the six modes and no root certificate, so both parameters
+//! are removed from its URL.
 
 use labkeeper_host::tls::Verification;
 use percent_encoding::percent_decode_str;
@@ -35,12 +37,28 @@ pub(super) fn split_url(url: &str) -> Result<(String, TlsOptions), String> {
         }
     }
     let is_system = root.as_deref() == Some("system");
-    let root_file = root.filter(|root| !is_system && !root.is_empty()).map(PathBuf::from);
-    let root_verification = if root_file.is_some() { Verification::Issuer } else { Verification::Off };
-    let (attempts, verification) = match mode.as_deref().unwrap_or(if is_system { "verify-full" } else { "prefer" }) {
+    let root_file = root
+        .filter(|root| !is_system && !root.is_empty())
+        .map(PathBuf::from);
+    let root_verification = if root_file.is_some() {
+        Verification::Issuer
+    } else {
+        Verification::Off
+    };
+    let (attempts, verification) = match mode.as_deref().unwrap_or(if is_system {
+        "verify-full"
+    } else {
+        "prefer"
+    }) {
         "verify-full" => (vec![SslMode::Require], Verification::IssuerAndHost),
-        // A public CA issues certificates to any applicant, so checking only the issuer would prove nothing.
-        _ if is_system => return Err("sslrootcert=system needs sslmode=verify-full; change sslmode in the sink's URL".to_owned()),
+        // A public CA issues certificates to any applicant, so checking only the issuer would prove
+        // nothing.
+        _ if is_system => {
+            return Err(
+                "sslrootcert=system needs sslmode=verify-full; change sslmode in the sink's URL"
+                    .to_owned(),
+            );
+        }
         "verify-ca" if root_file.is_none() => {
             return Err("sslmode=verify-ca needs a CA; add sslrootcert=FILE to the sink's URL, or use verify-full".to_owned());
         }
@@ -49,11 +67,24 @@ pub(super) fn split_url(url: &str) -> Result<(String, TlsOptions), String> {
         "allow" => (vec![SslMode::Disable, SslMode::Require], root_verification),
         "disable" => (vec![SslMode::Disable], Verification::Off),
         other => {
-            return Err(format!("sslmode={other:?} is unknown; use disable, allow, prefer, require, verify-ca or verify-full"));
+            return Err(format!(
+                "sslmode={other:?} is unknown; use disable, allow, prefer, require, verify-ca or verify-full"
+            ));
         }
     };
-    let url = if others.is_empty() { base.to_owned() } else { format!("{base}?{}", others.join("&")) };
-    Ok((url, TlsOptions { attempts, verification, root_file }))
+    let url = if others.is_empty() {
+        base.to_owned()
+    } else {
+        format!("{base}?{}", others.join("&"))
+    };
+    Ok((
+        url,
+        TlsOptions {
+            attempts,
+            verification,
+            root_file,
+        },
+    ))
 }
 
 #[cfg(test)]
@@ -74,16 +105,59 @@ mod tests {
         for (query, attempts, verification, root_file) in [
             ("", vec![Prefer, Disable], Verification::Off, None),
             ("sslmode=disable", vec![Disable], Verification::Off, None),
-            ("sslmode=allow", vec![Disable, Require], Verification::Off, None),
-            ("sslmode=prefer", vec![Prefer, Disable], Verification::Off, None),
+            (
+                "sslmode=allow",
+                vec![Disable, Require],
+                Verification::Off,
+                None,
+            ),
+            (
+                "sslmode=prefer",
+                vec![Prefer, Disable],
+                Verification::Off,
+                None,
+            ),
             ("sslmode=require", vec![Require], Verification::Off, None),
-            ("sslmode=require&sslrootcert=/ca.pem", vec![Require], Verification::Issuer, Some("/ca.pem")),
-            ("sslrootcert=/lab%20ca.pem&sslmode=verify-ca", vec![Require], Verification::Issuer, Some("/lab ca.pem")),
-            ("sslmode=verify-full&sslrootcert=/ca.pem", vec![Require], Verification::IssuerAndHost, Some("/ca.pem")),
-            ("sslmode=verify-full", vec![Require], Verification::IssuerAndHost, None),
-            ("sslrootcert=system", vec![Require], Verification::IssuerAndHost, None),
+            (
+                "sslmode=require&sslrootcert=/ca.pem",
+                vec![Require],
+                Verification::Issuer,
+                Some("/ca.pem"),
+            ),
+            (
+                "sslrootcert=/lab%20ca.pem&sslmode=verify-ca",
+                vec![Require],
+                Verification::Issuer,
+                Some("/lab ca.pem"),
+            ),
+            (
+                "sslmode=verify-full&sslrootcert=/ca.pem",
+                vec![Require],
+                Verification::IssuerAndHost,
+                Some("/ca.pem"),
+            ),
+            (
+                "sslmode=verify-full",
+                vec![Require],
+                Verification::IssuerAndHost,
+                None,
+            ),
+            (
+                "sslrootcert=system",
+                vec![Require],
+                Verification::IssuerAndHost,
+                None,
+            ),
         ] {
-            assert_eq!(options(query), Ok(TlsOptions { attempts, verification, root_file: root_file.map(PathBuf::from) }), "{query}");
+            assert_eq!(
+                options(query),
+                Ok(TlsOptions {
+                    attempts,
+                    verification,
+                    root_file: root_file.map(PathBuf::from)
+                }),
+                "{query}"
+            );
         }
     }
 
@@ -92,7 +166,10 @@ mod tests {
         for (query, expected) in [
             ("sslmode=verify_full", "\"verify_full\" is unknown"),
             ("sslmode=verify-ca", "add sslrootcert=FILE"),
-            ("sslmode=require&sslrootcert=system", "needs sslmode=verify-full"),
+            (
+                "sslmode=require&sslrootcert=system",
+                "needs sslmode=verify-full",
+            ),
         ] {
             let reason = options(query).expect_err(query);
             assert!(reason.contains(expected), "{reason}");

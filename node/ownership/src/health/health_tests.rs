@@ -1,35 +1,92 @@
 use super::*;
 use labkeeper_machine::alarms::AlarmCommand;
-use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin, TakeoverCause};
+use labkeeper_machine::{
+    EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin,
+    TakeoverCause,
+};
 use labkeeper_model::site::{SegmentSpec, SiteSpec};
 use labkeeper_model::{LeaseTerms, Name, Progress, SessionId, Timestamp};
 
 const LEASE: Duration = Duration::from_millis(1_500);
 
 fn peer(links: u32) -> Peer {
-    Peer { health: NodeHealth { links, ..NodeHealth::default() }, reaches_us: true, ..Peer::default() }
+    Peer {
+        health: NodeHealth {
+            links,
+            ..NodeHealth::default()
+        },
+        reaches_us: true,
+        ..Peer::default()
+    }
 }
 
 /// Runs `count` checks with the same inputs, and returns the last result.
-fn run_checks(check: &mut SelfCheck, count: usize, progress: Progress, peers: &PeerMap) -> NodeHealth {
-    (0..count).map(|_| check.check(progress, peers, Resources::default())).last().expect("at least one check")
+fn run_checks(
+    check: &mut SelfCheck,
+    count: usize,
+    progress: Progress,
+    peers: &PeerMap,
+) -> NodeHealth {
+    (0..count)
+        .map(|_| check.check(progress, peers, Resources::default()))
+        .last()
+        .expect("at least one check")
 }
 
 #[test]
 fn lack_of_progress_blocks_and_only_a_local_cause_is_a_hang() {
-    let ahead = PeerMap::from([(NodeId(2), Peer { applied: 9, ..peer(2) })]);
+    let ahead = PeerMap::from([(
+        NodeId(2),
+        Peer {
+            applied: 9,
+            ..peer(2)
+        },
+    )]);
     for (progress, cause, is_hang) in [
-        (Progress { is_syncing: true, ..Progress::default() }, "disk", true),
-        (Progress { committed: 9, ..Progress::default() }, "apply", true),
+        (
+            Progress {
+                is_syncing: true,
+                ..Progress::default()
+            },
+            "disk",
+            true,
+        ),
+        (
+            Progress {
+                committed: 9,
+                ..Progress::default()
+            },
+            "apply",
+            true,
+        ),
         (Progress::default(), "connection", false),
     ] {
         let check = &mut SelfCheck::new(LEASE);
-        assert_eq!(run_checks(check, 5, progress, &ahead).stall, None, "{cause}");
+        assert_eq!(
+            run_checks(check, 5, progress, &ahead).stall,
+            None,
+            "{cause}"
+        );
         let health = run_checks(check, 3, progress, &ahead);
-        assert!(health.is_blocked && health.stall.is_some_and(|stall| stall.contains(cause)) && !check.is_hung(), "{cause}");
+        assert!(
+            health.is_blocked
+                && health.stall.is_some_and(|stall| stall.contains(cause))
+                && !check.is_hung(),
+            "{cause}"
+        );
         run_checks(check, 10, progress, &ahead);
         assert_eq!(check.is_hung(), is_hang, "{cause}");
-        let recovered = run_checks(check, 1, Progress { applied: 9, committed: 9, syncs: 1, ..Progress::default() }, &ahead);
+        let recovered = run_checks(
+            check,
+            1,
+            Progress {
+                applied: 9,
+                committed: 9,
+                syncs: 1,
+                ..Progress::default()
+            },
+            &ahead,
+        );
         assert_eq!((recovered.stall, check.is_hung()), (None, false), "{cause}");
     }
 }
@@ -37,33 +94,79 @@ fn lack_of_progress_blocks_and_only_a_local_cause_is_a_hang() {
 #[test]
 fn slow_disk_is_not_mistaken_for_a_broken_connection() {
     let check = &mut SelfCheck::new(LEASE);
-    let ahead = PeerMap::from([(NodeId(2), Peer { applied: 9, ..peer(2) })]);
+    let ahead = PeerMap::from([(
+        NodeId(2),
+        Peer {
+            applied: 9,
+            ..peer(2)
+        },
+    )]);
     for syncs in 0..10 {
-        assert_eq!(run_checks(check, 4, Progress { syncs, is_syncing: true, ..Progress::default() }, &ahead).stall, None);
+        assert_eq!(
+            run_checks(
+                check,
+                4,
+                Progress {
+                    syncs,
+                    is_syncing: true,
+                    ..Progress::default()
+                },
+                &ahead
+            )
+            .stall,
+            None
+        );
     }
 }
 
 #[test]
 fn large_entry_may_take_a_minute_to_apply() {
     let check = &mut SelfCheck::new(LEASE);
-    let large = Progress { committed: 9, is_applying_large: true, ..Progress::default() };
+    let large = Progress {
+        committed: 9,
+        is_applying_large: true,
+        ..Progress::default()
+    };
     assert!(!run_checks(check, 239, large, &PeerMap::new()).is_blocked && !check.is_hung());
     assert!(run_checks(check, 1, large, &PeerMap::new()).is_blocked && check.is_hung());
 }
 
 #[test]
 fn intermittent_faults_linger_and_do_not_block() {
-    let slow = Progress { recent_sync: Duration::from_millis(400), ..Progress::default() };
+    let slow = Progress {
+        recent_sync: Duration::from_millis(400),
+        ..Progress::default()
+    };
     for (progress, resources, cause) in [
         (slow, Resources::default(), "disk"),
-        (Progress::default(), Resources { is_out_of_files: true, ..Resources::default() }, "file descriptors"),
-        (Progress::default(), Resources { failed_segments: vec!["cryo".into()], ..Resources::default() }, "cryo"),
+        (
+            Progress::default(),
+            Resources {
+                is_out_of_files: true,
+                ..Resources::default()
+            },
+            "file descriptors",
+        ),
+        (
+            Progress::default(),
+            Resources {
+                failed_segments: vec!["cryo".into()],
+                ..Resources::default()
+            },
+            "cryo",
+        ),
     ] {
         let check = &mut SelfCheck::new(LEASE);
         check.check(progress, &PeerMap::new(), resources);
         let health = run_checks(check, 40, Progress::default(), &PeerMap::new());
-        assert!(!health.is_blocked && health.stall.is_some_and(|stall| stall.contains(cause)), "{cause}");
-        assert_eq!(run_checks(check, 1, Progress::default(), &PeerMap::new()).stall, None);
+        assert!(
+            !health.is_blocked && health.stall.is_some_and(|stall| stall.contains(cause)),
+            "{cause}"
+        );
+        assert_eq!(
+            run_checks(check, 1, Progress::default(), &PeerMap::new()).stall,
+            None
+        );
     }
 }
 
@@ -71,18 +174,71 @@ fn intermittent_faults_linger_and_do_not_block() {
 fn leader_hands_over_to_a_healthier_voter_and_never_to_an_equal() {
     let first_transfer = |local_health: NodeHealth, peers: PeerMap| {
         let mut handover = Handover::default();
-        (1..100).find_map(|check| Some((check, handover.check(&local_health, &peers, &[NodeId(2), NodeId(3)])?)))
+        (1..100).find_map(|check| {
+            Some((
+                check,
+                handover.check(&local_health, &peers, &[NodeId(2), NodeId(3)])?,
+            ))
+        })
     };
-    assert_eq!(first_transfer(peer(2).health, [(NodeId(2), peer(2)), (NodeId(3), peer(2))].into()), None);
-    assert_eq!(first_transfer(peer(1).health, [(NodeId(2), peer(1)), (NodeId(3), peer(2))].into()), Some((8, NodeId(3))));
-    let cannot_call_us = Peer { reaches_us: false, ..peer(0) };
-    let flapping = Peer { health: NodeHealth { stall: Some(FLAPPING.into()), ..peer(0).health }, ..cannot_call_us.clone() };
-    assert_eq!(first_transfer(peer(0).health, [(NodeId(2), flapping), (NodeId(3), cannot_call_us)].into()), Some((8, NodeId(3))));
-    let blocked = NodeHealth { is_blocked: true, ..peer(2).health };
-    assert_eq!(first_transfer(blocked.clone(), PeerMap::new()), Some((1, NodeId(2))));
-    let also_blocked = Peer { health: blocked.clone(), ..peer(2) };
-    assert_eq!(first_transfer(blocked, [(NodeId(2), also_blocked.clone()), (NodeId(3), also_blocked)].into()), None);
-    assert_eq!(less_healthy(&peer(2).health, &[(NodeId(2), peer(1)), (NodeId(3), peer(2))].into()), [NodeId(2)].into());
+    assert_eq!(
+        first_transfer(
+            peer(2).health,
+            [(NodeId(2), peer(2)), (NodeId(3), peer(2))].into()
+        ),
+        None
+    );
+    assert_eq!(
+        first_transfer(
+            peer(1).health,
+            [(NodeId(2), peer(1)), (NodeId(3), peer(2))].into()
+        ),
+        Some((8, NodeId(3)))
+    );
+    let cannot_call_us = Peer {
+        reaches_us: false,
+        ..peer(0)
+    };
+    let flapping = Peer {
+        health: NodeHealth {
+            stall: Some(FLAPPING.into()),
+            ..peer(0).health
+        },
+        ..cannot_call_us.clone()
+    };
+    assert_eq!(
+        first_transfer(
+            peer(0).health,
+            [(NodeId(2), flapping), (NodeId(3), cannot_call_us)].into()
+        ),
+        Some((8, NodeId(3)))
+    );
+    let blocked = NodeHealth {
+        is_blocked: true,
+        ..peer(2).health
+    };
+    assert_eq!(
+        first_transfer(blocked.clone(), PeerMap::new()),
+        Some((1, NodeId(2)))
+    );
+    let also_blocked = Peer {
+        health: blocked.clone(),
+        ..peer(2)
+    };
+    assert_eq!(
+        first_transfer(
+            blocked,
+            [(NodeId(2), also_blocked.clone()), (NodeId(3), also_blocked)].into()
+        ),
+        None
+    );
+    assert_eq!(
+        less_healthy(
+            &peer(2).health,
+            &[(NodeId(2), peer(1)), (NodeId(3), peer(2))].into()
+        ),
+        [NodeId(2)].into()
+    );
 }
 
 #[test]
@@ -119,23 +275,45 @@ fn late_responses_without_lost_packets_are_not_flapping() {
 
 #[test]
 fn leader_without_peer_status_hands_over_to_a_voter_that_acknowledges_entries() {
-    let (candidates, healthy) = ([NodeId(2), NodeId(3)], PeerMap::from([(NodeId(2), peer(2)), (NodeId(3), peer(2))]));
+    let (candidates, healthy) = (
+        [NodeId(2), NodeId(3)],
+        PeerMap::from([(NodeId(2), peer(2)), (NodeId(3), peer(2))]),
+    );
     let mut handover = Handover::default();
     assert_eq!(handover.check(&peer(2).health, &healthy, &candidates), None);
     let mut check = || handover.check(&NodeHealth::default(), &PeerMap::new(), &candidates);
     assert_eq!((0..8).map(|_| check()).last(), Some(Some(NodeId(2))));
     (0..LINGER).for_each(|_| _ = check());
-    assert_eq!((0..LINGER).find_map(|_| check()), None, "a lasting fault of all nodes does not rotate leadership");
+    assert_eq!(
+        (0..LINGER).find_map(|_| check()),
+        None,
+        "a lasting fault of all nodes does not rotate leadership"
+    );
 }
 
 #[test]
 fn leader_with_a_flapping_link_hands_over_although_its_quorum_comes_and_goes() {
     let peers = PeerMap::from([(NodeId(2), peer(2)), (NodeId(3), peer(2))]);
-    let local_health =
-        SelfCheck::new(LEASE).check(Progress::default(), &peers, Resources { is_link_flapping: true, ..Resources::default() });
+    let local_health = SelfCheck::new(LEASE).check(
+        Progress::default(),
+        &peers,
+        Resources {
+            is_link_flapping: true,
+            ..Resources::default()
+        },
+    );
     let mut handover = Handover::default();
-    let candidates = |check: u32| if check.is_multiple_of(3) { &[][..] } else { &[NodeId(2), NodeId(3)] };
-    assert_eq!((0..16).find_map(|check| handover.check(&local_health, &peers, candidates(check))), Some(NodeId(2)));
+    let candidates = |check: u32| {
+        if check.is_multiple_of(3) {
+            &[][..]
+        } else {
+            &[NodeId(2), NodeId(3)]
+        }
+    };
+    assert_eq!(
+        (0..16).find_map(|check| handover.check(&local_health, &peers, candidates(check))),
+        Some(NodeId(2))
+    );
 }
 
 /// Nodes `a` (the leader, id 1) and `b` (id 2). Segment `cryo` belongs to `b`.
@@ -158,49 +336,123 @@ impl Site {
             reach: vec!["*".into()],
             driver_digests: [].into(),
         };
-        let owner = Peer { polled: ["cryo".to_owned()].into(), ..peer(1) };
-        let peers = [(NodeId(1), Peer { polled: owner.polled.clone(), ..peer(1) }), (NodeId(2), owner)].into();
-        let mut site =
-            Self { machine: Machine::new(), check: SiteCheck::default(), peers, callers: [NodeId(2)].into(), time: Timestamp(0) };
-        site.apply(LogCommand::InitializeSite { level, site_id: [1; 16], node: node("a") });
-        site.apply(LogCommand::AdmitNode { level, node: node("b") });
+        let owner = Peer {
+            polled: ["cryo".to_owned()].into(),
+            ..peer(1)
+        };
+        let peers = [
+            (
+                NodeId(1),
+                Peer {
+                    polled: owner.polled.clone(),
+                    ..peer(1)
+                },
+            ),
+            (NodeId(2), owner),
+        ]
+        .into();
+        let mut site = Self {
+            machine: Machine::new(),
+            check: SiteCheck::default(),
+            peers,
+            callers: [NodeId(2)].into(),
+            time: Timestamp(0),
+        };
+        site.apply(LogCommand::InitializeSite {
+            level,
+            site_id: [1; 16],
+            node: node("a"),
+        });
+        site.apply(LogCommand::AdmitNode {
+            level,
+            node: node("b"),
+        });
         site.open(NodeId(1));
         site.open(NodeId(2));
-        let segments = [(name("cryo"), SegmentSpec { home: Some(name("b")), ..SegmentSpec::default() })].into();
+        let segments = [(
+            name("cryo"),
+            SegmentSpec {
+                home: Some(name("b")),
+                ..SegmentSpec::default()
+            },
+        )]
+        .into();
         site.apply(
-            Operation::ApplySite { site: SiteSpec { segments, ..SiteSpec::default() }, expected_version: None }
-                .into_command(RequestOrigin::new("ann", "")),
+            Operation::ApplySite {
+                site: SiteSpec {
+                    segments,
+                    ..SiteSpec::default()
+                },
+                expected_version: None,
+            }
+            .into_command(RequestOrigin::new("ann", "")),
         );
         site
     }
 
     fn apply(&mut self, command: LogCommand) {
-        let stamp = EntryStamp { index: self.machine.applied() + 1, time: self.time, term: 1 };
-        self.machine.apply(stamp, command).reply.expect("the command is accepted");
+        let stamp = EntryStamp {
+            index: self.machine.applied() + 1,
+            time: self.time,
+            term: 1,
+        };
+        self.machine
+            .apply(stamp, command)
+            .reply
+            .expect("the command is accepted");
     }
 
     fn open(&mut self, node: NodeId) {
-        self.apply(LogCommand::OpenSession { node, after: SessionId::MAX, terms: LeaseTerms::default() });
+        self.apply(LogCommand::OpenSession {
+            node,
+            after: SessionId::MAX,
+            terms: LeaseTerms::default(),
+        });
     }
 
     /// Runs checks while both nodes renew their sessions, and returns the active health alarms.
     fn run(&mut self, checks: usize) -> Vec<String> {
         for _ in 0..checks {
             for (node, session) in self.machine.sessions().clone() {
-                self.apply(LogCommand::RenewSession { node, session: session.id, seq: session.seq + 1 });
+                self.apply(LogCommand::RenewSession {
+                    node,
+                    session: session.id,
+                    seq: session.seq + 1,
+                });
             }
             let session = self.machine.sessions()[&NodeId(1)].id;
-            self.check.check(&self.machine, NodeId(1), Some(session), &self.peers, &self.callers);
+            self.check.check(
+                &self.machine,
+                NodeId(1),
+                Some(session),
+                &self.peers,
+                &self.callers,
+            );
             let reports = self.check.changes(&self.machine, &self.peers);
-            self.apply(LogCommand::Alarm(AlarmCommand::ReportSystem { node: NodeId(1), session, reports }));
+            self.apply(LogCommand::Alarm(AlarmCommand::ReportSystem {
+                node: NodeId(1),
+                session,
+                reports,
+            }));
         }
-        let active = self.machine.alarm_records().filter(|(_, alarm)| alarm.reported().active.is_some());
-        active.map(|(id, alarm)| format!("{id}: {}", alarm.text)).collect()
+        let active = self
+            .machine
+            .alarm_records()
+            .filter(|(_, alarm)| alarm.reported().active.is_some());
+        active
+            .map(|(id, alarm)| format!("{id}: {}", alarm.text))
+            .collect()
     }
 
     /// Runs one check while nothing is committed, and returns the unreported outage.
     fn check_only(&mut self) -> Option<Duration> {
-        self.check.check(&self.machine, NodeId(1), Some(self.machine.sessions()[&NodeId(1)].id), &self.peers, &self.callers);
+        self.check.check(
+            &self.machine,
+            NodeId(1),
+            Some(self.machine.sessions()[&NodeId(1)].id),
+            &self.peers,
+            &self.callers,
+        );
         self.check.unreported_outage(&self.machine)
     }
 
@@ -216,10 +468,24 @@ fn alarm_names_the_uncontrolled_segment_and_follows_its_cause() {
     site.owner().polled.clear();
     assert_eq!(site.run(17), [""; 0]);
     let prefix = "system/not-controlled/cryo: cryo is not controlled: its owner";
-    assert_eq!(site.run(1), [format!("{prefix} b has not been able to read any of its devices")]);
+    assert_eq!(
+        site.run(1),
+        [format!(
+            "{prefix} b has not been able to read any of its devices"
+        )]
+    );
     site.peers.remove(&NodeId(2));
-    assert_eq!(site.run(1), [format!("{prefix} b accepts no connection from a")]);
-    site.peers.insert(NodeId(2), Peer { polled: ["cryo".to_owned()].into(), ..peer(1) });
+    assert_eq!(
+        site.run(1),
+        [format!("{prefix} b accepts no connection from a")]
+    );
+    site.peers.insert(
+        NodeId(2),
+        Peer {
+            polled: ["cryo".to_owned()].into(),
+            ..peer(1)
+        },
+    );
     assert_eq!(site.run(1), [""; 0]);
 }
 
@@ -228,21 +494,46 @@ fn outage_includes_the_time_since_a_failed_owner_lost_its_devices() {
     let checks_until_alarm = |reached, fails_after_ms| {
         let mut site = Site::new(FeatureLevel::Four);
         let session = site.machine.ownership("cryo").session;
-        site.apply(LogCommand::ReportReach { node: NodeId(2), session, segment: "cryo".into(), epoch: None, reached, total: 3 });
+        site.apply(LogCommand::ReportReach {
+            node: NodeId(2),
+            session,
+            segment: "cryo".into(),
+            epoch: None,
+            reached,
+            total: 3,
+        });
         site.time = Timestamp::from_millis(fails_after_ms);
-        assert_eq!(site.run(20), [""; 0], "a working owner raises the devices' own alarms");
+        assert_eq!(
+            site.run(20),
+            [""; 0],
+            "a working owner raises the devices' own alarms"
+        );
         site.owner().polled.clear();
-        (1..100).find(|_| site.run(1).iter().any(|alarm| alarm.starts_with("system/not-controlled/cryo")))
+        (1..100).find(|_| {
+            site.run(1)
+                .iter()
+                .any(|alarm| alarm.starts_with("system/not-controlled/cryo"))
+        })
     };
     assert_eq!(checks_until_alarm(0, 2_000), Some(10));
-    assert_eq!(checks_until_alarm(1, 2_000), Some(18), "one device was still controlled");
-    assert_eq!(checks_until_alarm(0, 60_000), Some(18), "the devices have long been switched off");
+    assert_eq!(
+        checks_until_alarm(1, 2_000),
+        Some(18),
+        "one device was still controlled"
+    );
+    assert_eq!(
+        checks_until_alarm(0, 60_000),
+        Some(18),
+        "the devices have long been switched off"
+    );
 }
 
 #[test]
 fn node_that_accepts_no_connection_stays_stalled_while_its_calls_pause() {
     let mut site = Site::new(FeatureLevel::Three);
-    let is_stalled = |alarms: Vec<String>| alarms.contains(&"system/node-stalled/b: b accepts no connection from a".to_owned());
+    let is_stalled = |alarms: Vec<String>| {
+        alarms.contains(&"system/node-stalled/b: b accepts no connection from a".to_owned())
+    };
     site.peers.remove(&NodeId(2));
     assert!(is_stalled(site.run(9)));
     site.callers.clear();
@@ -259,8 +550,19 @@ fn stalled_owner_raises_an_alarm_and_hands_its_segment_over() {
     assert_eq!(site.run(1), ["system/node-stalled/b: b has a slow disk"]);
     let ownership = site.machine.ownership("cryo");
     assert_eq!(ownership.successor, Some(NodeId(1)));
-    site.apply(LogCommand::ReleaseSegment { node: NodeId(2), session: ownership.session, segment: "cryo".into(), epoch: ownership.epoch });
-    assert_eq!(site.machine.takeovers().last().map(|record| (record.to, record.cause)), Some((NodeId(1), TakeoverCause::Stalled)));
+    site.apply(LogCommand::ReleaseSegment {
+        node: NodeId(2),
+        session: ownership.session,
+        segment: "cryo".into(),
+        epoch: ownership.epoch,
+    });
+    assert_eq!(
+        site.machine
+            .takeovers()
+            .last()
+            .map(|record| (record.to, record.cause)),
+        Some((NodeId(1), TakeoverCause::Stalled))
+    );
     site.owner().health.stall = None;
     assert_eq!(site.run(1), [""; 0]);
 }
@@ -268,15 +570,27 @@ fn stalled_owner_raises_an_alarm_and_hands_its_segment_over() {
 #[test]
 fn flapping_owner_raises_an_alarm_at_once_that_outlasts_a_missing_status() {
     let mut site = Site::new(FeatureLevel::Three);
-    let resources = Resources { is_link_flapping: true, ..Resources::default() };
-    site.owner().health = SelfCheck::new(LEASE).check(Progress::default(), &PeerMap::new(), resources);
-    let alarm = ["system/node-stalled/b: b has an unstable connection: its network link keeps losing packets"];
+    let resources = Resources {
+        is_link_flapping: true,
+        ..Resources::default()
+    };
+    site.owner().health =
+        SelfCheck::new(LEASE).check(Progress::default(), &PeerMap::new(), resources);
+    let alarm = [
+        "system/node-stalled/b: b has an unstable connection: its network link keeps losing packets",
+    ];
     assert_eq!(site.run(1), alarm);
     assert_eq!(site.machine.ownership("cryo").successor, Some(NodeId(1)));
     site.peers.remove(&NodeId(2));
     site.callers.clear();
     assert_eq!(site.run(8), alarm);
-    site.peers.insert(NodeId(2), Peer { polled: ["cryo".to_owned()].into(), ..peer(1) });
+    site.peers.insert(
+        NodeId(2),
+        Peer {
+            polled: ["cryo".to_owned()].into(),
+            ..peer(1)
+        },
+    );
     assert_eq!(site.run(1), [""; 0]);
 }
 
@@ -288,7 +602,13 @@ fn repeated_lease_loss_is_a_stall_unless_all_nodes_lose_their_leases() {
             assert_eq!(site.run(8), [""; 0]);
             losers.iter().for_each(|node| site.open(NodeId(*node)));
         }
-        assert_eq!(site.run(1).iter().any(|alarm| alarm.contains("b keeps losing its lease")), is_stalled, "{losers:?}");
+        assert_eq!(
+            site.run(1)
+                .iter()
+                .any(|alarm| alarm.contains("b keeps losing its lease")),
+            is_stalled,
+            "{losers:?}"
+        );
         assert_eq!(site.run(40), [""; 0]);
     }
 }
@@ -320,7 +640,10 @@ fn outage_is_unreported_while_its_alarm_is_not_committed() {
     site.owner().polled.clear();
     site.run(17);
     let unreported = [(); 5].map(|()| site.check_only());
-    assert_eq!(unreported, [None, None, None, None, Some(Duration::from_millis(5_500))]);
+    assert_eq!(
+        unreported,
+        [None, None, None, None, Some(Duration::from_millis(5_500))]
+    );
     site.run(1);
     assert_eq!(site.check_only(), None);
 }
@@ -333,7 +656,11 @@ fn renewals_that_all_come_too_late_do_not_end_an_outage() {
     for _ in 0..3 {
         outage = (0..9).map(|_| site.check_only()).last().flatten();
         let session = site.machine.sessions()[&NodeId(2)];
-        site.apply(LogCommand::RenewSession { node: NodeId(2), session: session.id, seq: session.seq + 1 });
+        site.apply(LogCommand::RenewSession {
+            node: NodeId(2),
+            session: session.id,
+            seq: session.seq + 1,
+        });
     }
     assert_eq!(outage, Some(Duration::from_millis(6_250)));
 }
@@ -341,6 +668,12 @@ fn renewals_that_all_come_too_late_do_not_end_an_outage() {
 #[test]
 fn nothing_is_reported_below_feature_level_3() {
     let mut site = Site::new(FeatureLevel::Two);
-    *site.owner() = Peer { health: NodeHealth { stall: Some("has a slow disk".into()), ..NodeHealth::default() }, ..peer(1) };
+    *site.owner() = Peer {
+        health: NodeHealth {
+            stall: Some("has a slow disk".into()),
+            ..NodeHealth::default()
+        },
+        ..peer(1)
+    };
     assert_eq!(site.run(40), [""; 0]);
 }

@@ -6,11 +6,12 @@
 //!   the leader   SiteCheck   all NodeHealth, state -> system/node-stalled/NODE, system/not-controlled/SEGMENT
 //! ```
 //!
-//! No finding stops a node from controlling devices; only its lease does that. A finding moves leadership and segments to a healthier node,
-//! if there is one. A fault that all nodes share therefore raises alarms and moves nothing.
+//! No finding stops a node from controlling devices; only its lease does that. A finding moves
+//! leadership and segments to a healthier node, if there is one. A fault that all nodes share
+//! therefore raises alarms and moves nothing.
 //!
-//! Time is counted in checks, one every [`CHECK_EVERY`]. A frozen process makes no checks, so it does not mistake the freeze for a fault of
-//! its disk or its peers.
+//! Time is counted in checks, one every [`CHECK_EVERY`]. A frozen process makes no checks, so it
+//! does not mistake the freeze for a fault of its disk or its peers.
 
 mod handover;
 mod own_link;
@@ -26,13 +27,18 @@ use labkeeper_model::{LogIndex, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The interval between checks. Nodes exchange their health twice a second, so a shorter one would gain little.
+/// The interval between checks. Nodes exchange their health twice a second, so a shorter one would
+/// gain little.
 pub const CHECK_EVERY: Duration = Duration::from_millis(250);
-/// How long an intermittent fault counts after it was last seen. A node that fails every few seconds is then avoided continuously.
+/// How long an intermittent fault counts after it was last seen. A node that fails every few
+/// seconds is then avoided continuously.
 const LINGER: u32 = checks(Duration::from_secs(10));
 
 /// Returns the number of checks that cover a duration.
-#[expect(clippy::cast_possible_truncation, reason = "the durations are at most a few minutes")]
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "the durations are at most a few minutes"
+)]
 const fn checks(duration: Duration) -> u32 {
     duration.as_millis().div_ceil(CHECK_EVERY.as_millis()) as u32
 }
@@ -44,7 +50,8 @@ pub struct NodeHealth {
     pub stall: Option<String>,
     /// Whether the fault stops the node from following the log, so that its state is out of date.
     pub is_blocked: bool,
-    /// The number of peers with which the node has working calls in both directions. It is 0 while the node's own link flaps.
+    /// The number of peers with which the node has working calls in both directions. It is 0 while
+    /// the node's own link flaps.
     pub links: u32,
     /// The node's segments whose tasks have failed too often to be restarted.
     pub failed_segments: Vec<String>,

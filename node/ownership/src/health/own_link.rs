@@ -1,16 +1,18 @@
 //! Detects that this node's own network link flaps.
 //!
-//! If the leader's link is down for less than an election timeout, it stays the leader, but TCP's retransmission delays then grow to
-//! seconds. Only the affected node sees all of its peers interrupted at once. Each of the other nodes sees just one peer interrupted.
+//! If the leader's link is down for less than an election timeout, it stays the leader, but TCP's
+//! retransmission delays then grow to seconds. Only the affected node sees all of its peers
+//! interrupted at once. Each of the other nodes sees just one peer interrupted.
 
 use super::LINGER;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A response that takes this much longer than usual has probably lost a packet. The value is Linux's shortest retransmission timeout.
+/// A response that takes this much longer than usual has probably lost a packet. The value is
+/// Linux's shortest retransmission timeout.
 pub const RESPONSE_DELAY_MAX: Duration = Duration::from_millis(200);
-/// This many interruptions within [`LINGER`] count as flapping. One or two can be caused by a brief overload, or by a fault that has been
-/// repaired.
+/// This many interruptions within [`LINGER`] count as flapping. One or two can be caused by a brief
+/// overload, or by a fault that has been repaired.
 const INTERRUPTIONS: usize = 3;
 
 /// The recent interruptions of this node's link.
@@ -24,9 +26,11 @@ pub struct OwnLink {
 }
 
 impl OwnLink {
-    /// Records one round of status requests. For each peer that has responded in the last ten seconds, `late` holds whether its response
-    /// was late or missing. With only one such peer, either end of the link could be at fault. `lost_packets` is whether this host has retransmitted
-    /// anything meanwhile. Late responses without a lost packet come from an overloaded host, not from the link.
+    /// Records one round of status requests. For each peer that has responded in the last ten
+    /// seconds, `late` holds whether its response was late or missing. With only one such peer,
+    /// either end of the link could be at fault. `lost_packets` is whether this host has
+    /// retransmitted anything meanwhile. Late responses without a lost packet come from an
+    /// overloaded host, not from the link.
     pub fn record_round(&mut self, late: &[bool], lost_packets: bool) {
         let is_down = late.len() > 1 && late.iter().all(|late| *late);
         if is_down && !self.is_down && lost_packets {

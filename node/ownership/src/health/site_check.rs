@@ -1,7 +1,7 @@
 //! Finds stalled nodes and uncontrolled segments, with their causes.
 //!
-//! A stalled node may have no session and no way to propose, so the leader reports for it. Every node runs the check, so a new leader
-//! continues with the same timers.
+//! A stalled node may have no session and no way to propose, so the leader reports for it. Every
+//! node runs the check, so a new leader continues with the same timers.
 
 use super::{CHECK_EVERY, FLAPPING, LINGER, PeerMap, checks};
 use labkeeper_machine::alarms::{COMMIT_GAP_MAX, NODE_STALLED, NOT_CONTROLLED};
@@ -10,16 +10,17 @@ use labkeeper_model::{AlarmId, Name, NodeId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a node's fault must last before it raises an alarm. After a restart or a partition, the two directions of a link recover up to
-/// a second or two apart.
+/// How long a node's fault must last before it raises an alarm. After a restart or a partition, the
+/// two directions of a link recover up to a second or two apart.
 const STALLED_AFTER: u32 = checks(Duration::from_secs(2));
-/// How long a segment may be uncontrolled. Detecting a missed renewal takes another half second, so the alarm is raised after 5 s. A
-/// takeover takes 2 to 3 s.
+/// How long a segment may be uncontrolled. Detecting a missed renewal takes another half second, so
+/// the alarm is raised after 5 s. A takeover takes 2 to 3 s.
 const UNCONTROLLED_AFTER: u32 = checks(Duration::from_millis(4_500));
-/// How long the leader may take to commit the alarm for an uncontrolled segment. After that, this node shows the outage without a committed
-/// alarm.
+/// How long the leader may take to commit the alarm for an uncontrolled segment. After that, this
+/// node shows the outage without a committed alarm.
 const REPORT_WITHIN: u32 = checks(Duration::from_secs(1));
-/// How long the effects of an election last. A node whose renewal was late may still lose its lease, and then opens a new session.
+/// How long the effects of an election last. A node whose renewal was late may still lose its
+/// lease, and then opens a new session.
 const SETTLE: u32 = checks(Duration::from_millis(1_500));
 
 /// The recent history of one node.
@@ -34,26 +35,38 @@ struct NodeHistory {
     outage: u32,
     /// For how many more checks the node counts as unstable.
     unstable: u32,
-    /// For how many more checks the node counts as flapping if no newer status arrives. A flapping node's status often does not.
+    /// For how many more checks the node counts as flapping if no newer status arrives. A flapping
+    /// node's status often does not.
     flapping: u32,
-    /// The node's fault at the last check, as a sentence, and for how many checks it has had a fault.
+    /// The node's fault at the last check, as a sentence, and for how many checks it has had a
+    /// fault.
     fault: Option<(String, u32)>,
 }
 
 impl NodeHistory {
-    /// Tracks outages of the node's session. A node that comes back just before its session expires keeps its segments. If it does that
-    /// repeatedly, they would never move without this check.
+    /// Tracks outages of the node's session. A node that comes back just before its session expires
+    /// keeps its segments. If it does that repeatedly, they would never move without this check.
     fn track_session(&mut self, session: Option<Session>) {
-        (self.outage, self.unstable) = (self.outage.saturating_sub(1), self.unstable.saturating_sub(1));
+        (self.outage, self.unstable) = (
+            self.outage.saturating_sub(1),
+            self.unstable.saturating_sub(1),
+        );
         let before = std::mem::replace(&mut self.session, session);
-        let Some((before, now)) = before.zip(session).filter(|(before, now)| (before.id, before.seq) != (now.id, now.seq)) else {
+        let Some((before, now)) = before
+            .zip(session)
+            .filter(|(before, now)| (before.id, before.seq) != (now.id, now.seq))
+        else {
             self.since_renewal = self.since_renewal.saturating_add(1);
             return;
         };
         // After three quarters of its lease, an owner has started to write the safe values.
-        self.was_late = std::mem::take(&mut self.since_renewal) >= checks(before.terms.lease * 3 / 4);
-        let was_planned = before.ended.is_some_and(|ended| ended < before.renewed.saturating_add(before.terms.lease));
-        // After a partition, a delayed opening can be committed just before the node's next one. Both belong to the same outage.
+        self.was_late =
+            std::mem::take(&mut self.since_renewal) >= checks(before.terms.lease * 3 / 4);
+        let was_planned = before
+            .ended
+            .is_some_and(|ended| ended < before.renewed.saturating_add(before.terms.lease));
+        // After a partition, a delayed opening can be committed just before the node's next one.
+        // Both belong to the same outage.
         let was_unused = before.id != now.id && before.alive && before.seq == 0;
         if (self.was_late || before.id != now.id) && !was_planned && !was_unused {
             if self.outage > 0 {
@@ -64,7 +77,9 @@ impl NodeHistory {
     }
 
     fn is_renewing(&self) -> bool {
-        self.session.is_some_and(|session| session.alive && self.since_renewal <= checks(session.terms.renew))
+        self.session.is_some_and(|session| {
+            session.alive && self.since_renewal <= checks(session.terms.renew)
+        })
     }
 }
 
@@ -84,17 +99,32 @@ pub struct SiteCheck {
 }
 
 impl SiteCheck {
-    /// Runs one check. `peers` includes this node, and `callers` are the nodes from which this node has recently received calls.
-    pub fn check(&mut self, machine: &Machine, me: NodeId, session: Option<SessionId>, peers: &PeerMap, callers: &BTreeSet<NodeId>) {
-        let kept_session = std::mem::replace(&mut self.own_session, session) == session && session.is_some();
-        let is_site_steady = kept_session && self.nodes.get(&me).is_some_and(NodeHistory::is_renewing);
-        self.settling = if is_site_steady { self.settling.saturating_sub(1) } else { SETTLE };
+    /// Runs one check. `peers` includes this node, and `callers` are the nodes from which this node
+    /// has recently received calls.
+    pub fn check(
+        &mut self,
+        machine: &Machine,
+        me: NodeId,
+        session: Option<SessionId>,
+        peers: &PeerMap,
+        callers: &BTreeSet<NodeId>,
+    ) {
+        let kept_session =
+            std::mem::replace(&mut self.own_session, session) == session && session.is_some();
+        let is_site_steady =
+            kept_session && self.nodes.get(&me).is_some_and(NodeHistory::is_renewing);
+        self.settling = if is_site_steady {
+            self.settling.saturating_sub(1)
+        } else {
+            SETTLE
+        };
         self.nodes.retain(|id, _| machine.nodes().contains_key(id));
         for id in machine.nodes().keys() {
             let node = self.nodes.entry(*id).or_default();
             node.track_session(machine.session(*id).copied());
             if self.settling > 0 {
-                // An election or a loss of quorum interrupts all nodes, and is not this node's fault.
+                // An election or a loss of quorum interrupts all nodes, and is not this node's
+                // fault.
                 node.outage = 0;
             }
             let unstable =
@@ -106,125 +136,227 @@ impl SiteCheck {
             };
             let earlier = unstable.or((node.flapping > 0).then_some(FLAPPING));
             let fault = fault_of(machine, me, *id, peers, callers).or(earlier.map(str::to_owned));
-            // A pause in the calls of a node that keeps its session does not end its alarm. Its segments would return during each pause.
-            let is_silent = !peers.contains_key(id) && node.session.is_some_and(|session| session.alive);
-            if fault.is_none() && is_silent && node.fault.as_ref().is_some_and(|(_, elapsed_checks)| *elapsed_checks >= STALLED_AFTER) {
+            // A pause in the calls of a node that keeps its session does not end its alarm. Its
+            // segments would return during each pause.
+            let is_silent =
+                !peers.contains_key(id) && node.session.is_some_and(|session| session.alive);
+            if fault.is_none()
+                && is_silent
+                && node
+                    .fault
+                    .as_ref()
+                    .is_some_and(|(_, elapsed_checks)| *elapsed_checks >= STALLED_AFTER)
+            {
                 continue;
             }
-            let elapsed_checks = node.fault.as_ref().map_or(0, |(_, elapsed_checks)| elapsed_checks.saturating_add(1));
-            node.fault = fault.map(|fault| (format!("{} {fault}", machine.node_name(*id)), elapsed_checks));
+            let elapsed_checks = node
+                .fault
+                .as_ref()
+                .map_or(0, |(_, elapsed_checks)| elapsed_checks.saturating_add(1));
+            node.fault = fault.map(|fault| {
+                (
+                    format!("{} {fault}", machine.node_name(*id)),
+                    elapsed_checks,
+                )
+            });
         }
         self.update_segment_timers(machine, peers);
     }
 
-    /// Returns the alarms whose state or text in the replicated state differs from the findings. Each has its id, whether it is active, and
-    /// its text.
+    /// Returns the alarms whose state or text in the replicated state differs from the findings.
+    /// Each has its id, whether it is active, and its text.
     #[must_use]
     pub fn changes(&self, machine: &Machine, peers: &PeerMap) -> Vec<(AlarmId, bool, String)> {
         let stalled = self.nodes.iter().filter_map(|(id, node)| {
-            let (fault, _) = node
-                .fault
-                .as_ref()
-                .filter(|(_, elapsed_checks)| *elapsed_checks >= STALLED_AFTER || node.unstable > 0 || node.flapping > 0)?;
-            Some((alarm_id(NODE_STALLED, &machine.nodes().get(id)?.name)?, fault.clone()))
+            let (fault, _) = node.fault.as_ref().filter(|(_, elapsed_checks)| {
+                *elapsed_checks >= STALLED_AFTER || node.unstable > 0 || node.flapping > 0
+            })?;
+            Some((
+                alarm_id(NODE_STALLED, &machine.nodes().get(id)?.name)?,
+                fault.clone(),
+            ))
         });
-        let uncontrolled =
-            self.uncontrolled.iter().filter(|(_, elapsed_checks)| **elapsed_checks >= UNCONTROLLED_AFTER).filter_map(|(segment, _)| {
-                Some((alarm_id(NOT_CONTROLLED, segment)?, format!("{segment} is not controlled: {}", self.cause(machine, segment, peers))))
+        let uncontrolled = self
+            .uncontrolled
+            .iter()
+            .filter(|(_, elapsed_checks)| **elapsed_checks >= UNCONTROLLED_AFTER)
+            .filter_map(|(segment, _)| {
+                Some((
+                    alarm_id(NOT_CONTROLLED, segment)?,
+                    format!(
+                        "{segment} is not controlled: {}",
+                        self.cause(machine, segment, peers)
+                    ),
+                ))
             });
         machine.health_alarm_changes(stalled.chain(uncontrolled).collect())
     }
 
-    /// Returns how long a segment has been uncontrolled, if its alarm is overdue. The quorum is then lost, or too slow to commit the alarm.
+    /// Returns how long a segment has been uncontrolled, if its alarm is overdue. The quorum is
+    /// then lost, or too slow to commit the alarm.
     #[must_use]
     pub fn unreported_outage(&self, machine: &Machine) -> Option<Duration> {
         let is_reported = |segment| {
-            alarm_id(NOT_CONTROLLED, segment).and_then(|id| machine.alarm(&id)).is_some_and(|alarm| alarm.reported().active.is_some())
+            alarm_id(NOT_CONTROLLED, segment)
+                .and_then(|id| machine.alarm(&id))
+                .is_some_and(|alarm| alarm.reported().active.is_some())
         };
         let overdue = self
             .uncontrolled
             .iter()
-            .filter(|(segment, elapsed_checks)| **elapsed_checks >= UNCONTROLLED_AFTER + REPORT_WITHIN && !is_reported(segment));
-        overdue.map(|(_, elapsed_checks)| CHECK_EVERY * *elapsed_checks).max().filter(|_| machine.feature_level() >= FeatureLevel::Three)
+            .filter(|(segment, elapsed_checks)| {
+                **elapsed_checks >= UNCONTROLLED_AFTER + REPORT_WITHIN && !is_reported(segment)
+            });
+        overdue
+            .map(|(_, elapsed_checks)| CHECK_EVERY * *elapsed_checks)
+            .max()
+            .filter(|_| machine.feature_level() >= FeatureLevel::Three)
     }
 
     fn update_segment_timers(&mut self, machine: &Machine, peers: &PeerMap) {
-        let silent = if self.silence.0 == machine.applied() { self.silence.1.saturating_add(1) } else { 0 };
+        let silent = if self.silence.0 == machine.applied() {
+            self.silence.1.saturating_add(1)
+        } else {
+            0
+        };
         self.silence = (machine.applied(), silent);
         self.has_had_session |= self.own_session.is_some();
         let before = std::mem::take(&mut self.uncontrolled);
-        // A site without a quorum has its own alarm. When the quorum is back, and after a start, the segments get the usual time for their
-        // takeovers.
+        // A site without a quorum has its own alarm. When the quorum is back, and after a start,
+        // the segments get the usual time for their takeovers.
         if !self.has_had_session || silent >= checks(COMMIT_GAP_MAX) {
             return;
         }
-        // On a very slow quorum, each renewal is committed after its lease has run out. Such a renewal does not end an outage.
+        // On a very slow quorum, each renewal is committed after its lease has run out. Such a
+        // renewal does not end an outage.
         let was_late = |segment: &Name| {
-            machine.ownership(segment.as_str()).owner.and_then(|owner| self.nodes.get(&owner)).is_some_and(|owner| owner.was_late)
+            machine
+                .ownership(segment.as_str())
+                .owner
+                .and_then(|owner| self.nodes.get(&owner))
+                .is_some_and(|owner| owner.was_late)
         };
-        let is_uncontrolled =
-            |segment: &&Name| !self.is_controlled(machine, segment.as_str(), peers) || (before.contains_key(*segment) && was_late(segment));
+        let is_uncontrolled = |segment: &&Name| {
+            !self.is_controlled(machine, segment.as_str(), peers)
+                || (before.contains_key(*segment) && was_late(segment))
+        };
         let uncontrolled = machine.site().segments.keys().filter(is_uncontrolled);
-        let elapsed = |segment| before.get(segment).copied().or_else(|| checks_without_devices(machine, segment)).unwrap_or(0);
-        self.uncontrolled = uncontrolled.map(|segment| (segment.clone(), elapsed(segment).saturating_add(1))).collect();
+        let elapsed = |segment| {
+            before
+                .get(segment)
+                .copied()
+                .or_else(|| checks_without_devices(machine, segment))
+                .unwrap_or(0)
+        };
+        self.uncontrolled = uncontrolled
+            .map(|segment| (segment.clone(), elapsed(segment).saturating_add(1)))
+            .collect();
     }
 
-    /// Returns whether the owner renews its lease, has read a device under its epoch, and still runs the segment's tasks. A device that
-    /// stops responding later has its own alarm.
+    /// Returns whether the owner renews its lease, has read a device under its epoch, and still
+    /// runs the segment's tasks. A device that stops responding later has its own alarm.
     fn is_controlled(&self, machine: &Machine, segment: &str, peers: &PeerMap) -> bool {
         let ownership = machine.ownership(segment);
-        let Some(owner) = ownership.owner.filter(|owner| self.nodes.get(owner).is_some_and(NodeHistory::is_renewing)) else { return false };
-        let takeover = machine.takeovers().rev().find(|record| record.segment == segment && record.epoch == ownership.epoch);
-        let is_polled = peers.get(&owner).is_some_and(|peer| peer.polled.contains(segment));
-        !has_failed(peers, owner, segment) && (is_polled || takeover.is_none_or(|record| record.report.is_some()))
+        let Some(owner) = ownership
+            .owner
+            .filter(|owner| self.nodes.get(owner).is_some_and(NodeHistory::is_renewing))
+        else {
+            return false;
+        };
+        let takeover = machine
+            .takeovers()
+            .rev()
+            .find(|record| record.segment == segment && record.epoch == ownership.epoch);
+        let is_polled = peers
+            .get(&owner)
+            .is_some_and(|peer| peer.polled.contains(segment));
+        !has_failed(peers, owner, segment)
+            && (is_polled || takeover.is_none_or(|record| record.report.is_some()))
     }
 
     fn cause(&self, machine: &Machine, segment: &Name, peers: &PeerMap) -> String {
-        let fault = |id: NodeId| self.nodes.get(&id).and_then(|node| node.fault.as_ref()).map(|(fault, _)| fault.clone());
+        let fault = |id: NodeId| {
+            self.nodes
+                .get(&id)
+                .and_then(|node| node.fault.as_ref())
+                .map(|(fault, _)| fault.clone())
+        };
         let Some(owner) = machine.ownership(segment.as_str()).owner else {
-            let candidates = machine.placement(segment.as_str()).into_iter().flat_map(|placement| placement.candidates);
+            let candidates = machine
+                .placement(segment.as_str())
+                .into_iter()
+                .flat_map(|placement| placement.candidates);
             let reasons = candidates.map(|candidate| {
-                fault(candidate.node).unwrap_or_else(|| format!("{} {}", machine.node_name(candidate.node), candidate.reason))
+                fault(candidate.node).unwrap_or_else(|| {
+                    format!("{} {}", machine.node_name(candidate.node), candidate.reason)
+                })
             });
-            return format!("no node can own it: {}", reasons.collect::<Vec<_>>().join("; "));
+            return format!(
+                "no node can own it: {}",
+                reasons.collect::<Vec<_>>().join("; ")
+            );
         };
         let name = machine.node_name(owner);
         match fault(owner) {
             Some(fault) => format!("its owner {fault}"),
-            None if !self.nodes.get(&owner).is_some_and(NodeHistory::is_renewing) => format!("its owner {name} does not renew its lease"),
-            None if has_failed(peers, owner, segment.as_str()) => format!("its tasks on {name} have failed"),
+            None if !self.nodes.get(&owner).is_some_and(NodeHistory::is_renewing) => {
+                format!("its owner {name} does not renew its lease")
+            }
+            None if has_failed(peers, owner, segment.as_str()) => {
+                format!("its tasks on {name} have failed")
+            }
             None => format!("its owner {name} has not been able to read any of its devices"),
         }
     }
 }
 
-/// Returns a node's fault as seen from node `me`. A node that neither responds nor makes calls counts as lost, and a separate alarm covers
-/// that case.
-fn fault_of(machine: &Machine, me: NodeId, id: NodeId, peers: &PeerMap, callers: &BTreeSet<NodeId>) -> Option<String> {
+/// Returns a node's fault as seen from node `me`. A node that neither responds nor makes calls
+/// counts as lost, and a separate alarm covers that case.
+fn fault_of(
+    machine: &Machine,
+    me: NodeId,
+    id: NodeId,
+    peers: &PeerMap,
+    callers: &BTreeSet<NodeId>,
+) -> Option<String> {
     let observer = machine.node_name(me);
-    let Some(peer) = peers.get(&id) else { return callers.contains(&id).then(|| format!("accepts no connection from {observer}")) };
+    let Some(peer) = peers.get(&id) else {
+        return callers
+            .contains(&id)
+            .then(|| format!("accepts no connection from {observer}"));
+    };
     // If several peers respond and none of them can call this node, the fault is on this node.
     let others = || peers.iter().filter(|(other, _)| **other != me);
     let is_unreachable = others().count() > 1 && others().all(|(_, other)| !other.reaches_us);
     let link_fault = if id == me {
         is_unreachable.then(|| "accepts no connection from the other nodes".to_owned())
     } else {
-        (!is_unreachable && !peer.reaches_us).then(|| format!("cannot open a connection to {observer}"))
+        (!is_unreachable && !peer.reaches_us)
+            .then(|| format!("cannot open a connection to {observer}"))
     };
     peer.health.stall.clone().or(link_fault)
 }
 
-/// Returns for how many checks a segment's owner has reached no device, if that began recently. This time is part of the outage, because an
-/// owner that fails now may not have raised the devices' own alarms.
+/// Returns for how many checks a segment's owner has reached no device, if that began recently.
+/// This time is part of the outage, because an owner that fails now may not have raised the
+/// devices' own alarms.
 fn checks_without_devices(machine: &Machine, segment: &Name) -> Option<u32> {
     let owner = machine.ownership(segment.as_str()).owner?;
-    let report = machine.reach_view(owner, segment.as_str())?.report.filter(|report| report.is_poor() && report.reached == 0)?;
+    let report = machine
+        .reach_view(owner, segment.as_str())?
+        .report
+        .filter(|report| report.is_poor() && report.reached == 0)?;
     let age = machine.time().saturating_since(report.since);
     (age < CHECK_EVERY * UNCONTROLLED_AFTER).then(|| checks(age))
 }
 
 fn has_failed(peers: &PeerMap, owner: NodeId, segment: &str) -> bool {
-    peers.get(&owner).is_some_and(|peer| peer.health.failed_segments.iter().any(|failed| failed == segment))
+    peers.get(&owner).is_some_and(|peer| {
+        peer.health
+            .failed_segments
+            .iter()
+            .any(|failed| failed == segment)
+    })
 }
 
 fn alarm_id(kind: &str, subject: &Name) -> Option<AlarmId> {

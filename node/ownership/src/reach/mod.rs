@@ -1,4 +1,5 @@
-//! Decides when a node checks its path to a segment's instruments, and when it reports how many of them it reaches (ADR 0061).
+//! Decides when a node checks its path to a segment's instruments, and when it reports how many of
+//! them it reaches (ADR 0061).
 //!
 //! ```text
 //!   owner:    a device stops responding --> check --> fewer than half are reached --> report --+
@@ -6,8 +7,9 @@
 //!                 \__ report if the result has changed, or if the owner needs a successor
 //! ```
 //!
-//! The owner and the standbys use the same check, so a device that is switched off or hangs looks the same to all of them. The state
-//! machine decides whether the segment moves. A report is repeated until the replicated state shows it, and not after that.
+//! The owner and the standbys use the same check, so a device that is switched off or hangs looks
+//! the same to all of them. The state machine decides whether the segment moves. A report is
+//! repeated until the replicated state shows it, and not after that.
 
 mod failure;
 mod owner;
@@ -22,14 +24,17 @@ use owner::OwnerReach;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How often to call [`SegmentReach::update`]. A move waits for three such calls, which is an eighth of its time.
+/// How often to call [`SegmentReach::update`]. A move waits for three such calls, which is an
+/// eighth of its time.
 pub const UPDATE_EVERY: Duration = Duration::from_millis(100);
-/// The interval of routine checks. Each sends two packets to a device, which is a tenth of the default polling.
+/// The interval of routine checks. Each sends two packets to a device, which is a tenth of the
+/// default polling.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// The pause between the checks of an owner that misses its devices, and between its reports. A commit takes less, even with an election.
+/// The pause between the checks of an owner that misses its devices, and between its reports. A
+/// commit takes less, even with an election.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The pause before a standby confirms a changed result. It exceeds [`RETRY_AFTER`] plus one check. The owner therefore notices first that
-/// a device was switched on, and keeps the segment.
+/// The pause before a standby confirms a changed result. It exceeds [`RETRY_AFTER`] plus one check.
+/// The owner therefore notices first that a device was switched on, and keeps the segment.
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 
 /// How many of a segment's instruments a node reaches.
@@ -43,10 +48,19 @@ impl ReachCount {
     fn of(instruments: &[Instrument], is_reached: impl Fn(&Instrument) -> bool) -> Self {
         // A site has at most 100,000 tags, so it has at most that many devices.
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-        Self { reached: count(instruments.iter().filter(|instrument| is_reached(instrument)).count()), total: count(instruments.len()) }
+        Self {
+            reached: count(
+                instruments
+                    .iter()
+                    .filter(|instrument| is_reached(instrument))
+                    .count(),
+            ),
+            total: count(instruments.len()),
+        }
     }
 
-    /// Returns whether fewer than half are reached. Returns `false` for a segment without instruments.
+    /// Returns whether fewer than half are reached. Returns `false` for a segment without
+    /// instruments.
     #[must_use]
     pub fn is_poor(self) -> bool {
         u64::from(self.reached) * 2 < u64::from(self.total)
@@ -57,7 +71,8 @@ impl ReachCount {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Answer {
     Missing,
-    /// The host refuses a connection. Its server is not running, or is busy with another connection.
+    /// The host refuses a connection. Its server is not running, or is busy with another
+    /// connection.
     Refused,
     /// The server would accept a connection.
     Accepted,
@@ -108,7 +123,8 @@ pub struct CheckId(u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Report {
     pub count: ReachCount,
-    /// `None` on a standby, and on an owner that has a path but no control. Good reach with an epoch confirms that the owner works.
+    /// `None` on a standby, and on an owner that has a path but no control. Good reach with an
+    /// epoch confirms that the owner works.
     pub epoch: Option<Epoch>,
 }
 
@@ -132,7 +148,11 @@ struct Checks {
 impl Checks {
     /// Abandons the current check, and sets the time of the next one.
     fn schedule(&mut self, due: Option<Moment>) {
-        *self = Self { id: CheckId(self.id.0.wrapping_add(1)), due, answers: None };
+        *self = Self {
+            id: CheckId(self.id.0.wrapping_add(1)),
+            due,
+            answers: None,
+        };
     }
 
     fn start_if_due(&mut self, now: Moment) -> Option<CheckId> {
@@ -150,7 +170,8 @@ pub struct SegmentReach {
     epoch: Option<Epoch>,
     owner: OwnerReach,
     failure: Option<Failure>,
-    /// On a standby, whether the owner's reach was poor at the last update. It stays set on a successor until the instruments respond.
+    /// On a standby, whether the owner's reach was poor at the last update. It stays set on a
+    /// successor until the instruments respond.
     follows_poor_owner: bool,
     was_requested: bool,
     /// Whether this standby's previous check found poor reach.
@@ -165,43 +186,75 @@ impl SegmentReach {
         }
     }
 
-    /// Returns whether a check only has to confirm a standby's good path while the owner works. It can then use a weaker test.
+    /// Returns whether a check only has to confirm a standby's good path while the owner works. It
+    /// can then use a weaker test.
     #[must_use]
     pub fn is_check_routine(&self, view: &ReachView) -> bool {
         self.was_poor == Some(false) && !view.is_owner_poor() && !view.has_reported_poor()
     }
 
-    /// Compares this node's findings with the replicated state. Call it only while the node has a session.
+    /// Compares this node's findings with the replicated state. Call it only while the node has a
+    /// session.
     #[must_use]
     pub fn update(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Actions {
         if self.epoch.replace(view.epoch) != Some(view.epoch) {
             (self.owner, self.was_requested, self.was_poor) = Default::default();
-            // The new owner connects first. A device with a single socket would refuse it during a check.
-            self.checks.schedule((view.owner.is_some() && !view.is_owner).then(|| now.saturating_add(RETRY_AFTER)));
+            // The new owner connects first. A device with a single socket would refuse it during a
+            // check.
+            self.checks.schedule(
+                (view.owner.is_some() && !view.is_owner).then(|| now.saturating_add(RETRY_AFTER)),
+            );
         }
-        let report = if view.is_owner { self.update_owner(view, instruments, now) } else { self.update_standby(view, instruments, now) };
-        Actions { check: self.checks.start_if_due(now), report }
+        let report = if view.is_owner {
+            self.update_owner(view, instruments, now)
+        } else {
+            self.update_standby(view, instruments, now)
+        };
+        Actions {
+            check: self.checks.start_if_due(now),
+            report,
+        }
     }
 
-    fn update_owner(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Option<Report> {
+    fn update_owner(
+        &mut self,
+        view: &ReachView,
+        instruments: &[Instrument],
+        now: Moment,
+    ) -> Option<Report> {
         let count = self.owner.update(instruments, &mut self.checks, now)?;
-        let responding = ReachCount::of(instruments, |instrument| instrument.contact == Contact::Responding);
+        let responding = ReachCount::of(instruments, |instrument| {
+            instrument.contact == Contact::Responding
+        });
         let is_working = !count.is_poor() && !responding.is_poor();
         let logged_in = ReachCount::of(instruments, |instrument| {
-            instrument.coverage != Coverage::WithoutLogin || matches!(instrument.contact, Contact::Responding | Contact::Silent)
+            instrument.coverage != Coverage::WithoutLogin
+                || matches!(instrument.contact, Contact::Responding | Contact::Silent)
         });
-        // The other instruments would not respond to any node, such as the units behind a gateway that are switched off.
-        let has_control = is_working || (!count.is_poor() && !logged_in.is_poor() && responding.reached > 0);
+        // The other instruments would not respond to any node, such as the units behind a gateway
+        // that are switched off.
+        let has_control =
+            is_working || (!count.is_poor() && !logged_in.is_poor() && responding.reached > 0);
         self.follows_poor_owner &= !is_working;
-        self.failure = count.is_poor().then(|| Failure::new(self.owner.lost(), view, !self.follows_poor_owner));
-        // Nodes that have failed, and a drain that waits for this takeover, need to know that this owner works.
-        let must_confirm =
-            !view.is_owner_confirmed && ((has_control && view.is_takeover_partial) || (is_working && !view.poor_nodes.is_empty()));
+        self.failure = count
+            .is_poor()
+            .then(|| Failure::new(self.owner.lost(), view, !self.follows_poor_owner));
+        // Nodes that have failed, and a drain that waits for this takeover, need to know that this
+        // owner works.
+        let must_confirm = !view.is_owner_confirmed
+            && ((has_control && view.is_takeover_partial)
+                || (is_working && !view.poor_nodes.is_empty()));
         let epoch = (has_control || count.is_poor()).then_some(view.epoch);
-        ((must_confirm || is_news(count, view)) && self.owner.take_report_slot(now)).then_some(Report { count, epoch })
+        ((must_confirm || is_news(count, view)) && self.owner.take_report_slot(now))
+            .then_some(Report { count, epoch })
     }
 
-    fn update_standby(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Option<Report> {
+    fn update_standby(
+        &mut self,
+        view: &ReachView,
+        instruments: &[Instrument],
+        now: Moment,
+    ) -> Option<Report> {
         // Any usable node gets a segment without an owner, so a check would decide nothing.
         view.owner?;
         let is_owner_poor = view.is_owner_poor();
@@ -211,27 +264,50 @@ impl SegmentReach {
         if !std::mem::replace(&mut self.was_requested, view.is_requested) && view.is_requested {
             self.checks.schedule(Some(now));
         }
-        if self.failure.take_if(|failure| failure.is_outdated(view, now)).is_some() {
+        if self
+            .failure
+            .take_if(|failure| failure.is_outdated(view, now))
+            .is_some()
+        {
             self.was_poor = Some(false);
             self.checks.schedule(Some(now));
         }
         let answers = self.checks.answers.take()?;
-        self.failure.take_if(|failure| failure.is_repaired(&answers));
+        self.failure
+            .take_if(|failure| failure.is_repaired(&answers));
         // While the owner is connected, a device that allows only one connection refuses the next.
-        let needed = if is_owner_poor { Answer::Accepted } else { Answer::Refused };
+        let needed = if is_owner_poor {
+            Answer::Accepted
+        } else {
+            Answer::Refused
+        };
         let count = ReachCount::of(instruments, |Instrument { name, .. }| {
-            answers.get(name).is_none_or(|answer| *answer >= needed) && self.failure.as_ref().is_none_or(|failure| !failure.includes(name))
+            answers.get(name).is_none_or(|answer| *answer >= needed)
+                && self
+                    .failure
+                    .as_ref()
+                    .is_none_or(|failure| !failure.includes(name))
         });
-        let is_repeated = self.was_poor.replace(count.is_poor()).unwrap_or(view.has_reported_poor()) == count.is_poor();
+        let is_repeated = self
+            .was_poor
+            .replace(count.is_poor())
+            .unwrap_or(view.has_reported_poor())
+            == count.is_poor();
         if !is_news(count, view) && (count.is_poor() || !view.is_requested) {
             return None;
         }
-        self.checks.schedule(Some(now.saturating_add(CONFIRM_AFTER)));
-        (is_repeated || !(count.is_poor() || is_owner_poor)).then_some(Report { count, epoch: None })
+        self.checks
+            .schedule(Some(now.saturating_add(CONFIRM_AFTER)));
+        (is_repeated || !(count.is_poor() || is_owner_poor))
+            .then_some(Report { count, epoch: None })
     }
 }
 
-/// Returns whether a count would change placement's view of this node. A node without a report counts as reaching its devices.
+/// Returns whether a count would change placement's view of this node. A node without a report
+/// counts as reaching its devices.
 fn is_news(count: ReachCount, view: &ReachView) -> bool {
-    count.is_poor() != view.has_reported_poor() || view.report.is_some_and(|report| report.is_poor() && report.total != count.total)
+    count.is_poor() != view.has_reported_poor()
+        || view
+            .report
+            .is_some_and(|report| report.is_poor() && report.total != count.total)
 }

@@ -1,5 +1,5 @@
-//! Decides which instruments the owner has lost. A missing response only starts a check, because a device that hangs would be no better
-//! off at another node.
+//! Decides which instruments the owner has lost. A missing response only starts a check, because a
+//! device that hangs would be no better off at another node.
 //!
 //! | answer to the check | the instrument is lost |
 //! |---|---|
@@ -14,13 +14,16 @@ use labkeeper_model::Name;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long an instrument may fail to respond before it is checked. The bus retries after at most 0.2 s, and usually succeeds.
+/// How long an instrument may fail to respond before it is checked. The bus retries after at most
+/// 0.2 s, and usually succeeds.
 const SUSPECT_AFTER: Duration = Duration::from_millis(300);
-/// How long connections may be refused. It takes a second check, so a server that restarts at once keeps its owner.
+/// How long connections may be refused. It takes a second check, so a server that restarts at once
+/// keeps its owner.
 const REFUSED_MAX: Duration = Duration::from_secs(1);
 /// How long logins may fail. The bus makes at least four attempts in this time.
 const LOGIN_FAILURE_MAX: Duration = Duration::from_secs(3);
-/// The time for a login after a server has come back: the bus's longest backoff of 10 s, and 5 s for the slowest handshake.
+/// The time for a login after a server has come back: the bus's longest backoff of 10 s, and 5 s
+/// for the slowest handshake.
 const RECONNECT_MAX: Duration = Duration::from_secs(15);
 
 /// The findings about one instrument.
@@ -44,7 +47,8 @@ impl Findings {
     }
 
     fn failing_for(&self, now: Moment) -> Duration {
-        self.failing_since.map_or(Duration::ZERO, |since| now.saturating_since(since))
+        self.failing_since
+            .map_or(Duration::ZERO, |since| now.saturating_since(since))
     }
 
     /// Returns whether the instrument has just become suspect.
@@ -59,10 +63,13 @@ impl Findings {
         self.is_unusable |= match instrument.coverage {
             Coverage::Complete => false,
             Coverage::WithoutLogin => {
-                instrument.contact == Contact::Disconnected && failing_for >= LOGIN_FAILURE_MAX && now >= self.reconnect_by
+                instrument.contact == Contact::Disconnected
+                    && failing_for >= LOGIN_FAILURE_MAX
+                    && now >= self.reconnect_by
             }
             Coverage::Nothing => {
-                instrument.contact >= Contact::Silent && failing_for >= SUSPECT_AFTER + instrument.timeout.max(RETRY_AFTER)
+                instrument.contact >= Contact::Silent
+                    && failing_for >= SUSPECT_AFTER + instrument.timeout.max(RETRY_AFTER)
             }
         };
         failing_for >= SUSPECT_AFTER && !std::mem::replace(&mut self.is_suspect, true)
@@ -70,13 +77,17 @@ impl Findings {
 
     fn handle_answer(&mut self, answer: Answer, contact: Contact, now: Moment) {
         // A server with one socket refuses the check because the owner is still connected.
-        let is_busy = answer == Answer::Refused && contact == Contact::Silent && self.failing_for(now) >= LOGIN_FAILURE_MAX;
+        let is_busy = answer == Answer::Refused
+            && contact == Contact::Silent
+            && self.failing_for(now) >= LOGIN_FAILURE_MAX;
         let answer = if is_busy { Answer::Accepted } else { answer };
         self.answer = Some(answer);
         self.is_path_lost = match answer {
             // This includes an instrument whose next poll is not due yet.
             Answer::Missing => true,
-            Answer::Refused => contact == Contact::Disconnected && self.failing_for(now) >= REFUSED_MAX,
+            Answer::Refused => {
+                contact == Contact::Disconnected && self.failing_for(now) >= REFUSED_MAX
+            }
             Answer::Accepted => false,
         };
         if answer != Answer::Accepted {
@@ -96,8 +107,16 @@ pub(super) struct OwnerReach {
 
 impl OwnerReach {
     /// Schedules the checks, and returns the owner's reach. Returns `None` while that is not known.
-    pub(super) fn update(&mut self, instruments: &[Instrument], checks: &mut Checks, now: Moment) -> Option<ReachCount> {
-        if instruments.iter().all(|instrument| instrument.contact == Contact::Responding) {
+    pub(super) fn update(
+        &mut self,
+        instruments: &[Instrument],
+        checks: &mut Checks,
+        now: Moment,
+    ) -> Option<ReachCount> {
+        if instruments
+            .iter()
+            .all(|instrument| instrument.contact == Contact::Responding)
+        {
             (self.findings, self.is_check_pending) = Default::default();
             checks.schedule(None);
             return Some(ReachCount::of(instruments, |_| true));
@@ -106,20 +125,31 @@ impl OwnerReach {
         let mut has_new_suspect = false;
         for instrument in instruments {
             let findings = self.findings.entry(instrument.name.clone()).or_default();
-            if let Some(answer) = answers.as_ref().and_then(|answers| answers.get(&instrument.name)) {
+            if let Some(answer) = answers
+                .as_ref()
+                .and_then(|answers| answers.get(&instrument.name))
+            {
                 findings.handle_answer(*answer, instrument.contact, now);
             }
             has_new_suspect |= findings.handle_contact(instrument, now);
         }
         let count = |is_reached: fn(&Findings) -> bool| {
-            ReachCount::of(instruments, |instrument| self.findings.get(&instrument.name).is_some_and(is_reached))
+            ReachCount::of(instruments, |instrument| {
+                self.findings.get(&instrument.name).is_some_and(is_reached)
+            })
         };
         let at_most = count(|findings| !findings.is_lost());
-        let at_least =
-            count(|findings| !findings.is_lost() && (findings.failing_since.is_none() || findings.answer == Some(Answer::Accepted)));
+        let at_least = count(|findings| {
+            !findings.is_lost()
+                && (findings.failing_since.is_none() || findings.answer == Some(Answer::Accepted))
+        });
         if answers.is_some() {
             self.is_check_pending = false;
-            checks.schedule(Some(now.saturating_add(if at_least.is_poor() { RETRY_AFTER } else { CHECK_EVERY })));
+            checks.schedule(Some(now.saturating_add(if at_least.is_poor() {
+                RETRY_AFTER
+            } else {
+                CHECK_EVERY
+            })));
         }
         if has_new_suspect && !std::mem::replace(&mut self.is_check_pending, true) {
             checks.schedule(Some(now));
@@ -129,10 +159,15 @@ impl OwnerReach {
 
     /// Returns the lost instruments, each with its last answer.
     pub(super) fn lost(&self) -> BTreeMap<Name, Option<Answer>> {
-        self.findings.iter().filter(|(_, findings)| findings.is_lost()).map(|(name, findings)| (name.clone(), findings.answer)).collect()
+        self.findings
+            .iter()
+            .filter(|(_, findings)| findings.is_lost())
+            .map(|(name, findings)| (name.clone(), findings.answer))
+            .collect()
     }
 
-    /// Returns whether the previous report has had time to be committed. If so, the caller must send the next one.
+    /// Returns whether the previous report has had time to be committed. If so, the caller must
+    /// send the next one.
     pub(super) fn take_report_slot(&mut self, now: Moment) -> bool {
         let is_free = now >= self.next_report;
         if is_free {

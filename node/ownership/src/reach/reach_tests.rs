@@ -20,25 +20,52 @@ struct Rig {
 impl Rig {
     fn new(owner: NodeId, coverage: Coverage) -> Self {
         let name = Name::new("oven").expect("a name");
-        let instruments = vec![Instrument { name, coverage, timeout: Duration::from_secs(1), contact: Contact::Responding }];
+        let instruments = vec![Instrument {
+            name,
+            coverage,
+            timeout: Duration::from_secs(1),
+            contact: Contact::Responding,
+        }];
         let (reach, view, now) = Default::default();
-        let mut rig = Self { reach, view, instruments, now, checks: 0, loses_reports: false };
+        let mut rig = Self {
+            reach,
+            view,
+            instruments,
+            now,
+            checks: 0,
+            loses_reports: false,
+        };
         rig.grant(owner);
         rig
     }
 
-    /// Returns a standby that has lost its segment, because an instrument without an address failed.
+    /// Returns a standby that has lost its segment, because an instrument without an address
+    /// failed.
     fn after_failure() -> Self {
         let mut rig = Self::new(ME, Coverage::Nothing);
-        assert_eq!(rig.run(2_000, Contact::Silent, Answer::Missing), [(1_300, 0)]);
+        assert_eq!(
+            rig.run(2_000, Contact::Silent, Answer::Missing),
+            [(1_300, 0)]
+        );
         rig.grant(OTHER);
         rig
     }
 
     fn grant(&mut self, owner: NodeId) {
-        let ReachView { epoch, report, poor_nodes, .. } = self.view.clone();
-        self.view =
-            ReachView { owner: Some(owner), is_owner: owner == ME, epoch: epoch.next(), report, poor_nodes, ..ReachView::default() };
+        let ReachView {
+            epoch,
+            report,
+            poor_nodes,
+            ..
+        } = self.view.clone();
+        self.view = ReachView {
+            owner: Some(owner),
+            is_owner: owner == ME,
+            epoch: epoch.next(),
+            report,
+            poor_nodes,
+            ..ReachView::default()
+        };
     }
 
     fn store(&mut self, node: NodeId, is_poor: bool) {
@@ -50,20 +77,35 @@ impl Rig {
         }
     }
 
-    /// Runs for `ms` with this contact to the first instrument. Returns the time and the reached instruments of each report.
+    /// Runs for `ms` with this contact to the first instrument. Returns the time and the reached
+    /// instruments of each report.
     fn run(&mut self, ms: u64, contact: Contact, answer: Answer) -> Vec<(u64, u32)> {
         self.instruments[0].contact = contact;
         let mut reports = vec![];
         for elapsed in (0..ms).step_by(100) {
-            let Actions { check, report } = self.reach.update(&self.view, &self.instruments, self.now);
+            let Actions { check, report } =
+                self.reach.update(&self.view, &self.instruments, self.now);
             if let Some(check) = check {
                 self.checks += 1;
-                let checked = self.instruments.iter().filter(|instrument| instrument.coverage != Coverage::Nothing);
-                self.reach.handle_answers(check, checked.map(|instrument| (instrument.name.clone(), answer)).collect());
+                let checked = self
+                    .instruments
+                    .iter()
+                    .filter(|instrument| instrument.coverage != Coverage::Nothing);
+                self.reach.handle_answers(
+                    check,
+                    checked
+                        .map(|instrument| (instrument.name.clone(), answer))
+                        .collect(),
+                );
             }
             reports.extend(report.map(|report| (elapsed, report.count.reached)));
             if let Some(Report { count, epoch }) = report.filter(|_| !self.loses_reports) {
-                self.view.report = Some(ReachReport { reached: count.reached, total: count.total, at: Timestamp(0), since: Timestamp(0) });
+                self.view.report = Some(ReachReport {
+                    reached: count.reached,
+                    total: count.total,
+                    at: Timestamp(0),
+                    since: Timestamp(0),
+                });
                 self.store(ME, count.is_poor());
                 self.view.is_owner_confirmed &= !self.view.is_owner || epoch.is_some();
             }
@@ -79,87 +121,178 @@ impl Rig {
 
 #[test]
 fn reach_is_poor_only_below_half_of_the_devices() {
-    for (reached, total, poor) in [(0, 0, false), (0, 1, true), (1, 2, false), (1, 3, true), (2, 3, false)] {
-        assert_eq!(ReachCount { reached, total }.is_poor(), poor, "{reached} of {total}");
+    for (reached, total, poor) in [
+        (0, 0, false),
+        (0, 1, true),
+        (1, 2, false),
+        (1, 3, true),
+        (2, 3, false),
+    ] {
+        assert_eq!(
+            ReachCount { reached, total }.is_poor(),
+            poor,
+            "{reached} of {total}"
+        );
     }
 }
 
 #[test]
 fn loss_and_recovery_are_each_reported_once() {
     let mut rig = Rig::new(ME, Coverage::Complete);
-    assert_eq!((rig.run(60_000, Contact::Responding, Answer::Accepted), rig.checks), (vec![], 0));
-    assert_eq!(rig.run(60_000, Contact::Waiting, Answer::Missing), [(400, 0)]);
-    assert_eq!(rig.run(60_000, Contact::Responding, Answer::Accepted), [(0, 1)]);
+    assert_eq!(
+        (
+            rig.run(60_000, Contact::Responding, Answer::Accepted),
+            rig.checks
+        ),
+        (vec![], 0)
+    );
+    assert_eq!(
+        rig.run(60_000, Contact::Waiting, Answer::Missing),
+        [(400, 0)]
+    );
+    assert_eq!(
+        rig.run(60_000, Contact::Responding, Answer::Accepted),
+        [(0, 1)]
+    );
 }
 
 #[test]
 fn report_is_repeated_until_it_is_committed() {
-    let mut rig = Rig { loses_reports: true, ..Rig::new(ME, Coverage::Complete) };
-    assert_eq!(rig.run(3_000, Contact::Silent, Answer::Missing), [(400, 0), (1_400, 0), (2_400, 0)]);
+    let mut rig = Rig {
+        loses_reports: true,
+        ..Rig::new(ME, Coverage::Complete)
+    };
+    assert_eq!(
+        rig.run(3_000, Contact::Silent, Answer::Missing),
+        [(400, 0), (1_400, 0), (2_400, 0)]
+    );
 }
 
 #[test]
 fn brief_device_outage_is_not_reported() {
-    for coverage in [Coverage::Complete, Coverage::WithoutLogin, Coverage::Nothing] {
+    for coverage in [
+        Coverage::Complete,
+        Coverage::WithoutLogin,
+        Coverage::Nothing,
+    ] {
         let mut rig = Rig::new(ME, coverage);
         for _ in 0..3 {
             assert_eq!(rig.run(1_200, Contact::Disconnected, Answer::Refused), []);
             assert_eq!(rig.run(100, Contact::Responding, Answer::Accepted), []);
         }
-        assert_eq!(rig.run(2_000, Contact::Disconnected, Answer::Refused).len(), 1);
+        assert_eq!(
+            rig.run(2_000, Contact::Disconnected, Answer::Refused).len(),
+            1
+        );
     }
 }
 
 #[test]
 fn fault_that_every_node_would_have_is_not_reported() {
     for (fault, coverage, contact, answer) in [
-        ("a device that hangs", Coverage::WithoutLogin, Contact::Silent, Answer::Accepted),
-        ("a dead device behind a gate", Coverage::Complete, Contact::Disconnected, Answer::Accepted),
-        ("a dead device behind a serial server with one socket", Coverage::Complete, Contact::Silent, Answer::Refused),
-        ("a driver that restarts slowly", Coverage::Nothing, Contact::Waiting, Answer::Missing),
+        (
+            "a device that hangs",
+            Coverage::WithoutLogin,
+            Contact::Silent,
+            Answer::Accepted,
+        ),
+        (
+            "a dead device behind a gate",
+            Coverage::Complete,
+            Contact::Disconnected,
+            Answer::Accepted,
+        ),
+        (
+            "a dead device behind a serial server with one socket",
+            Coverage::Complete,
+            Contact::Silent,
+            Answer::Refused,
+        ),
+        (
+            "a driver that restarts slowly",
+            Coverage::Nothing,
+            Contact::Waiting,
+            Answer::Missing,
+        ),
     ] {
-        assert_eq!(Rig::new(ME, coverage).run(60_000, contact, answer), [], "{fault}");
+        assert_eq!(
+            Rig::new(ME, coverage).run(60_000, contact, answer),
+            [],
+            "{fault}"
+        );
     }
 }
 
 #[test]
 fn slowly_polled_devices_do_not_delay_the_report() {
     let mut rig = Rig::new(ME, Coverage::Complete);
-    let slow = ["a", "b"].map(|name| Instrument { name: Name::new(name).expect("a name"), ..rig.instruments[0].clone() });
+    let slow = ["a", "b"].map(|name| Instrument {
+        name: Name::new(name).expect("a name"),
+        ..rig.instruments[0].clone()
+    });
     rig.instruments.extend(slow);
     assert_eq!(rig.run(9_000, Contact::Silent, Answer::Missing), [(400, 0)]);
 }
 
 #[test]
 fn failing_login_is_reported_unless_the_server_has_just_come_back() {
-    assert_eq!(Rig::new(ME, Coverage::WithoutLogin).run(60_000, Contact::Disconnected, Answer::Accepted), [(3_000, 0)]);
+    assert_eq!(
+        Rig::new(ME, Coverage::WithoutLogin).run(60_000, Contact::Disconnected, Answer::Accepted),
+        [(3_000, 0)]
+    );
     let mut rig = Rig::new(ME, Coverage::WithoutLogin);
-    assert_eq!(rig.run(60_000, Contact::Disconnected, Answer::Missing), [(400, 0)]);
-    assert!(matches!(rig.run(12_000, Contact::Disconnected, Answer::Accepted)[..], [(..=1_200, 1)]));
+    assert_eq!(
+        rig.run(60_000, Contact::Disconnected, Answer::Missing),
+        [(400, 0)]
+    );
+    assert!(matches!(
+        rig.run(12_000, Contact::Disconnected, Answer::Accepted)[..],
+        [(..=1_200, 1)]
+    ));
 }
 
 #[test]
 fn standby_checks_every_five_seconds_and_reports_only_lasting_changes() {
     let mut rig = Rig::new(OTHER, Coverage::Complete);
-    assert_eq!((rig.stand_by(60_000, Answer::Accepted), rig.checks), (vec![], 12));
+    assert_eq!(
+        (rig.stand_by(60_000, Answer::Accepted), rig.checks),
+        (vec![], 12)
+    );
     assert_eq!(rig.stand_by(2_000, Answer::Missing), []);
-    assert_eq!(rig.stand_by(60_000, Answer::Refused), [], "the device is busy with the owner's connection");
-    assert!(matches!(rig.stand_by(60_000, Answer::Missing)[..], [(_, 0)]));
-    assert!(matches!(rig.stand_by(60_000, Answer::Accepted)[..], [(_, 1)]));
+    assert_eq!(
+        rig.stand_by(60_000, Answer::Refused),
+        [],
+        "the device is busy with the owner's connection"
+    );
+    assert!(matches!(
+        rig.stand_by(60_000, Answer::Missing)[..],
+        [(_, 0)]
+    ));
+    assert!(matches!(
+        rig.stand_by(60_000, Answer::Accepted)[..],
+        [(_, 1)]
+    ));
 }
 
 #[test]
 fn segment_without_an_owner_is_not_checked() {
     let mut rig = Rig::new(OTHER, Coverage::Complete);
     rig.view.owner = None;
-    assert_eq!((rig.stand_by(60_000, Answer::Missing), rig.checks), (vec![], 0));
+    assert_eq!(
+        (rig.stand_by(60_000, Answer::Missing), rig.checks),
+        (vec![], 0)
+    );
 }
 
 #[test]
 fn standby_answers_a_request_with_a_new_check() {
     for (answer, report) in [(Answer::Accepted, (100, 1)), (Answer::Refused, (2_200, 0))] {
         let mut rig = Rig::new(OTHER, Coverage::Complete);
-        assert_eq!((rig.stand_by(1_100, Answer::Accepted), rig.checks), (vec![], 1), "these answers have not been evaluated");
+        assert_eq!(
+            (rig.stand_by(1_100, Answer::Accepted), rig.checks),
+            (vec![], 1),
+            "these answers have not been evaluated"
+        );
         rig.store(OTHER, true);
         assert_eq!(rig.stand_by(60_000, answer), [report]);
     }
@@ -203,24 +336,44 @@ fn check_is_routine_only_after_a_good_result_under_a_working_owner() {
         rig.reach.is_check_routine(&rig.view)
     };
     let rig = &mut Rig::new(OTHER, Coverage::Complete);
-    assert!(!is_routine_after(rig, 1_100, Answer::Accepted), "the first check");
+    assert!(
+        !is_routine_after(rig, 1_100, Answer::Accepted),
+        "the first check"
+    );
     assert!(!is_routine_after(rig, 6_000, Answer::Missing));
     assert!(is_routine_after(rig, 6_000, Answer::Accepted));
     rig.store(OTHER, true);
-    assert!(!is_routine_after(rig, 100, Answer::Accepted), "the owner needs a successor");
+    assert!(
+        !is_routine_after(rig, 100, Answer::Accepted),
+        "the owner needs a successor"
+    );
     rig.grant(ME);
-    assert!(!is_routine_after(rig, 6_000, Answer::Accepted), "the owner's own check");
+    assert!(
+        !is_routine_after(rig, 6_000, Answer::Accepted),
+        "the owner's own check"
+    );
 }
 
 #[test]
 fn takeover_of_few_instruments_is_confirmed_only_with_a_path_to_the_others() {
-    for (answer, reached) in [(Answer::Accepted, 3), (Answer::Refused, 3), (Answer::Missing, 0)] {
+    for (answer, reached) in [
+        (Answer::Accepted, 3),
+        (Answer::Refused, 3),
+        (Answer::Missing, 0),
+    ] {
         let mut rig = Rig::new(ME, Coverage::Complete);
-        let silent = |name| Instrument { name: Name::new(name).expect("a name"), contact: Contact::Silent, ..rig.instruments[0].clone() };
+        let silent = |name| Instrument {
+            name: Name::new(name).expect("a name"),
+            contact: Contact::Silent,
+            ..rig.instruments[0].clone()
+        };
         let silent = ["a", "b"].map(silent);
         rig.instruments.extend(silent);
         rig.view.is_takeover_partial = true;
-        assert!(matches!(rig.run(60_000, Contact::Responding, answer)[..], [(_, count)] if count == reached), "{answer:?}");
+        assert!(
+            matches!(rig.run(60_000, Contact::Responding, answer)[..], [(_, count)] if count == reached),
+            "{answer:?}"
+        );
     }
 }
 
@@ -228,19 +381,37 @@ fn takeover_of_few_instruments_is_confirmed_only_with_a_path_to_the_others() {
 fn repaired_path_confirms_the_owner_only_once_an_instrument_responds() {
     let mut rig = Rig::new(ME, Coverage::WithoutLogin);
     rig.view.is_takeover_partial = true;
-    assert_eq!(rig.run(2_000, Contact::Disconnected, Answer::Missing), [(400, 0)]);
-    assert!(matches!(rig.run(12_000, Contact::Disconnected, Answer::Accepted)[..], [(_, 1)]));
+    assert_eq!(
+        rig.run(2_000, Contact::Disconnected, Answer::Missing),
+        [(400, 0)]
+    );
+    assert!(matches!(
+        rig.run(12_000, Contact::Disconnected, Answer::Accepted)[..],
+        [(_, 1)]
+    ));
     assert!(!rig.view.is_owner_confirmed, "the login still fails");
-    assert_eq!((rig.run(60_000, Contact::Responding, Answer::Accepted), rig.view.is_owner_confirmed), (vec![(0, 1)], true));
+    assert_eq!(
+        (
+            rig.run(60_000, Contact::Responding, Answer::Accepted),
+            rig.view.is_owner_confirmed
+        ),
+        (vec![(0, 1)], true)
+    );
 }
 
 #[test]
 fn takeover_of_few_instruments_is_not_confirmed_while_the_logins_to_the_others_fail() {
     let mut rig = Rig::new(ME, Coverage::WithoutLogin);
-    let failing =
-        |name| Instrument { name: Name::new(name).expect("a name"), contact: Contact::Disconnected, ..rig.instruments[0].clone() };
+    let failing = |name| Instrument {
+        name: Name::new(name).expect("a name"),
+        contact: Contact::Disconnected,
+        ..rig.instruments[0].clone()
+    };
     let failing = ["a", "b"].map(failing);
     rig.instruments.extend(failing);
     rig.view.is_takeover_partial = true;
-    assert_eq!(rig.run(60_000, Contact::Responding, Answer::Accepted), [(3_000, 1)]);
+    assert_eq!(
+        rig.run(60_000, Contact::Responding, Answer::Accepted),
+        [(3_000, 1)]
+    );
 }

@@ -31,7 +31,10 @@ pub(super) struct AuthService<S> {
 
 impl<S> Service<Request<Body>> for AuthService<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error: Send + 'static, Future: Send> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Error: Send + 'static, Future: Send>
+        + Clone
+        + Send
+        + 'static,
 {
     type Response = Response<Body>;
     type Error = S::Error;
@@ -42,47 +45,81 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let refuse = |status: Status| -> Self::Future { Box::pin(async { Ok(status.into_http()) }) };
+        let refuse =
+            |status: Status| -> Self::Future { Box::pin(async { Ok(status.into_http()) }) };
         let Some(connection) = request.extensions_mut().remove::<ConnectionState>() else {
-            return refuse(Status::internal("the request has no connection information"));
+            return refuse(Status::internal(
+                "the request has no connection information",
+            ));
         };
         request.extensions_mut().insert(connection.arrival.clone());
         let path = request.uri().path();
         let call = Call::at(path);
-        let default_policy = || if path.starts_with("/grpc.health.v1.Health/") { CallPolicy::HEALTH } else { CallPolicy::REFLECTION };
+        let default_policy = || {
+            if path.starts_with("/grpc.health.v1.Health/") {
+                CallPolicy::HEALTH
+            } else {
+                CallPolicy::REFLECTION
+            }
+        };
         let mut policy = call.map_or_else(default_policy, rpc::policy);
         let is_peer_call = policy.requirement == AccessRequirement::Node;
         if is_peer_call {
-            if let Err(status) = self.auth.cluster().authorize_peer_call(&connection.arrival, path) {
+            if let Err(status) = self
+                .auth
+                .cluster()
+                .authorize_peer_call(&connection.arrival, path)
+            {
                 return refuse(status);
             }
-            // Node-to-node calls skip the authenticator, so that heartbeats never wait for the state lock. Calls that unauthenticated
-            // clients may also make get the usual limits.
+            // Node-to-node calls skip the authenticator, so that heartbeats never wait for the
+            // state lock. Calls that unauthenticated clients may also make get the usual limits.
             if matches!(connection.arrival.transport, Transport::Member(_))
-                || !matches!(call, Some(Call::Admit | Call::FetchKeys | Call::GetNodeState | Call::CompareSites))
+                || !matches!(
+                    call,
+                    Some(Call::Admit | Call::FetchKeys | Call::GetNodeState | Call::CompareSites)
+                )
             {
                 connection.disable_idle_timeout();
                 connection.arrival.exempt_from_limit();
                 if call == Some(Call::ReadOwned) {
                     // A client chooses the size of this call, so it runs on the clients' threads.
                     let response: Self::Future = Box::pin(self.services.call(request));
-                    return Box::pin(offload(self.clients.clone(), ActiveRequest::default(), false, response));
+                    return Box::pin(offload(
+                        self.clients.clone(),
+                        ActiveRequest::default(),
+                        false,
+                        response,
+                    ));
                 }
                 return Box::pin(self.services.call(request));
             }
-            policy = CallPolicy { requirement: AccessRequirement::Public, is_always_enforced: false, ..policy };
+            policy = CallPolicy {
+                requirement: AccessRequirement::Public,
+                is_always_enforced: false,
+                ..policy
+            };
         }
         let is_streaming = call.is_none_or(Call::streams);
-        if policy.requirement == AccessRequirement::Public && (is_streaming || call == Some(Call::InitClosed)) {
+        if policy.requirement == AccessRequirement::Public
+            && (is_streaming || call == Some(Call::InitClosed))
+        {
             connection.disable_idle_timeout();
         }
-        let active = match (!is_peer_call).then(|| connection.begin_request()).transpose() {
+        let active = match (!is_peer_call)
+            .then(|| connection.begin_request())
+            .transpose()
+        {
             Ok(active) => active,
             Err(error) => return refuse(error.into()),
         };
         // Move the service that `poll_ready` reported as ready into the call, and keep the clone.
         let clone = self.clone();
-        let Self { auth, clients, mut services } = std::mem::replace(self, clone);
+        let Self {
+            auth,
+            clients,
+            mut services,
+        } = std::mem::replace(self, clone);
         let respond = async move {
             let credentials = auth.read_credentials(connection, request.headers());
             let authorized = match auth.authorize_call(credentials, policy).await {
@@ -93,18 +130,22 @@ where
                 request = request.map(|body| limit_body(body, bytes_max));
             }
             let mut response = authorized.caller.scope(services.call(request)).await?;
-            // The Python client computes deadlines from this header, which would otherwise show this host's clock.
-            response.headers_mut().extend(site_date().map(|date| (DATE, date)));
+            // The Python client computes deadlines from this header, which would otherwise show
+            // this host's clock.
+            response
+                .headers_mut()
+                .extend(site_date().map(|date| (DATE, date)));
             Ok(if is_streaming {
-                response.map(|body| Body::new(ReauthorizingBody::new(body, authorized, error_trailers)))
+                response
+                    .map(|body| Body::new(ReauthorizingBody::new(body, authorized, error_trailers)))
             } else {
                 response
             })
         };
         match active {
             Some(active) => Box::pin(offload(clients, active, is_streaming, respond)),
-            // Nodes without certificates use these calls to check each other's state. The calls are small, and must not wait behind client
-            // calls.
+            // Nodes without certificates use these calls to check each other's state. The calls are
+            // small, and must not wait behind client calls.
             None => Box::pin(respond),
         }
     }
@@ -117,9 +158,18 @@ fn site_date() -> Option<HeaderValue> {
     }
     let second = labkeeper_host::clock::now().as_millis().div_euclid(1_000);
     LATEST.with_borrow_mut(|latest| {
-        if latest.as_ref().is_none_or(|(formatted, _)| *formatted != second) {
+        if latest
+            .as_ref()
+            .is_none_or(|(formatted, _)| *formatted != second)
+        {
             let now = jiff::Timestamp::from_second(second).ok()?;
-            *latest = Some((second, now.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string().parse().ok()?));
+            *latest = Some((
+                second,
+                now.strftime("%a, %d %b %Y %H:%M:%S GMT")
+                    .to_string()
+                    .parse()
+                    .ok()?,
+            ));
         }
         latest.as_ref().map(|(_, date)| date.clone())
     })
@@ -128,7 +178,11 @@ fn site_date() -> Option<HeaderValue> {
 fn limit_body(body: Body, bytes_max: usize) -> Body {
     Body::new(Limited::new(body, bytes_max).map_err(move |error| {
         if error.is::<LengthLimitError>() {
-            return ApiError::new(ErrorCode::TooLarge, format!("the request has more than {bytes_max} bytes")).into();
+            return ApiError::new(
+                ErrorCode::TooLarge,
+                format!("the request has more than {bytes_max} bytes"),
+            )
+            .into();
         }
         Status::from_error(error)
     }))

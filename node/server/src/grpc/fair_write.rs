@@ -1,6 +1,6 @@
-//! Makes connections yield while they write. The Raft runtime's threads serve all gRPC connections, because other nodes use the same port.
-//! A client that watches everything and reads at full speed must not delay a heartbeat, so a connection yields after a fixed number of
-//! bytes.
+//! Makes connections yield while they write. The Raft runtime's threads serve all gRPC connections,
+//! because other nodes use the same port. A client that watches everything and reads at full speed
+//! must not delay a heartbeat, so a connection yields after a fixed number of bytes.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -8,8 +8,8 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
-/// Bytes that a connection writes before it yields. Writing them takes about 50 us of thread time. With fifty clients that each receive
-/// megabytes, a heartbeat waits 2.5 ms.
+/// Bytes that a connection writes before it yields. Writing them takes about 50 us of thread time.
+/// With fifty clients that each receive megabytes, a heartbeat waits 2.5 ms.
 const YIELD_AFTER_BYTES: usize = 64 << 10;
 
 /// A connection that counts the bytes written since it last yielded.
@@ -43,20 +43,32 @@ impl<S: Connected> Connected for YieldingStream<S> {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for YieldingStream<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for YieldingStream<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         ready!(self.poll_yield(cx));
         let written = ready!(Pin::new(&mut self.stream).poll_write(cx, buf))?;
         self.written += written;
         Poll::Ready(Ok(written))
     }
 
-    fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         ready!(self.poll_yield(cx));
         let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, bufs))?;
         self.written += written;
@@ -105,9 +117,18 @@ mod tests {
             () = others => {}
         }
         let turns = turns.into_inner();
-        assert!(turns >= message.len() / YIELD_AFTER_BYTES - 1, "{turns} turns");
+        assert!(
+            turns >= message.len() / YIELD_AFTER_BYTES - 1,
+            "{turns} turns"
+        );
         let mut read = vec![];
-        reader.read_to_end(&mut read).await.expect("the read succeeds");
-        assert!(read == message, "the data read differs from the data written");
+        reader
+            .read_to_end(&mut read)
+            .await
+            .expect("the read succeeds");
+        assert!(
+            read == message,
+            "the data read differs from the data written"
+        );
     }
 }

@@ -53,12 +53,24 @@ impl Method {
         Fut: Future<Output = http::Response<Body>> + Send + 'static,
     {
         let serve = move |services, bytes_max, request| {
-            // Every method accepts gzip, because a client may enable it for its whole channel. It shrinks a site configuration to a tenth.
-            // The size limit also applies to the decompressed message.
-            let coder = Grpc::new(SmallBufferCodec::default()).accept_compressed(Gzip).max_decoding_message_size(bytes_max);
-            serve(coder, services, request).map(Ok::<_, Infallible>).boxed()
+            // Every method accepts gzip, because a client may enable it for its whole channel. It
+            // shrinks a site configuration to a tenth. The size limit also applies to the
+            // decompressed message.
+            let coder = Grpc::new(SmallBufferCodec::default())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(bytes_max);
+            serve(coder, services, request)
+                .map(Ok::<_, Infallible>)
+                .boxed()
         };
-        Self { serve: Box::new(serve), signature: (std::any::type_name::<M>(), std::any::type_name::<T>(), is_streaming) }
+        Self {
+            serve: Box::new(serve),
+            signature: (
+                std::any::type_name::<M>(),
+                std::any::type_name::<T>(),
+                is_streaming,
+            ),
+        }
     }
 
     pub(crate) fn unary<H, R, Types, M>(handler: H) -> Self
@@ -68,12 +80,18 @@ impl Method {
         Types: 'static,
         M: Message + Default + 'static,
     {
-        Self::new(false, move |mut coder: Coder<M, H::Response>, services, request| async move {
-            let respond = move |request: Request<M>| {
-                handler.handle(services.clone(), R::from_grpc(request)).map_ok(Response::new).err_into::<Status>()
-            };
-            coder.unary(service_fn(respond), request).await
-        })
+        Self::new(
+            false,
+            move |mut coder: Coder<M, H::Response>, services, request| async move {
+                let respond = move |request: Request<M>| {
+                    handler
+                        .handle(services.clone(), R::from_grpc(request))
+                        .map_ok(Response::new)
+                        .err_into::<Status>()
+                };
+                coder.unary(service_fn(respond), request).await
+            },
+        )
     }
 
     pub(crate) fn stream<H, R, Types, M, T, E>(handler: H) -> Self
@@ -85,12 +103,19 @@ impl Method {
         T: Message + 'static,
         E: Into<Status> + 'static,
     {
-        Self::new(true, move |mut coder: Coder<M, T>, services, request| async move {
-            let respond = move |request: Request<M>| {
-                let started = handler.handle(services.clone(), R::from_grpc(request));
-                started.map_ok(|responses: H::Response| Response::new(responses.err_into::<Status>())).err_into::<Status>()
-            };
-            coder.server_streaming(service_fn(respond), request).await
-        })
+        Self::new(
+            true,
+            move |mut coder: Coder<M, T>, services, request| async move {
+                let respond = move |request: Request<M>| {
+                    let started = handler.handle(services.clone(), R::from_grpc(request));
+                    started
+                        .map_ok(|responses: H::Response| {
+                            Response::new(responses.err_into::<Status>())
+                        })
+                        .err_into::<Status>()
+                };
+                coder.server_streaming(service_fn(respond), request).await
+            },
+        )
     }
 }

@@ -1,5 +1,6 @@
-//! The gRPC server. It serves the client services and the node-to-node services on one port. Reflection and the standard health service are
-//! included, so that grpcurl and grpc-health-probe work without configuration.
+//! The gRPC server. It serves the client services and the node-to-node services on one port.
+//! Reflection and the standard health service are included, so that grpcurl and grpc-health-probe
+//! work without configuration.
 
 mod auth_layer;
 mod fair_write;
@@ -35,13 +36,16 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tower::service_fn;
 
-/// Maximum size of a client's message, except in the services of `message_bytes_max`. It is the default of gRPC libraries.
+/// Maximum size of a client's message, except in the services of `message_bytes_max`. It is the
+/// default of gRPC libraries.
 const MESSAGE_BYTES_DEFAULT: usize = 4 << 20;
 /// Maximum size of a message with a site configuration. One with 100,000 tags has about 20 MB.
 const SITE_BYTES_MAX: usize = 32 << 20;
-/// Maximum size of a message with rows of a run. One row has room for an array of 32 MiB, and for its axis.
+/// Maximum size of a message with rows of a run. One row has room for an array of 32 MiB, and for
+/// its axis.
 const ROWS_BYTES_MAX: usize = 40 << 20;
-/// Maximum concurrent requests per connection. A script has one or two, and a gateway for a whole lab a few hundred.
+/// Maximum concurrent requests per connection. A script has one or two, and a gateway for a whole
+/// lab a few hundred.
 const REQUESTS_PER_CONNECTION_MAX: usize = 1_024;
 /// A dead connection is detected within two of these intervals.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -52,35 +56,57 @@ const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The names that the health service reports on: the node as a whole, and the command service.
 const HEALTH_SERVICES: [&str; 2] = ["", "labkeeper.v1.CommandService"];
 
-/// Serves until `stop`. Connections and other nodes' calls are served on the current runtime, and clients' calls on `clients`.
+/// Serves until `stop`. Connections and other nodes' calls are served on the current runtime, and
+/// clients' calls on `clients`.
 ///
-/// The future is boxed so that it is compiled only once. The body of a public `async fn` is compiled again for its crate's tests and for
-/// each crate that awaits it.
+/// The future is boxed so that it is compiled only once. The body of a public `async fn` is
+/// compiled again for its crate's tests and for each crate that awaits it.
 ///
 /// # Errors
 /// Fails if the listener fails.
-pub fn serve(services: Services, port: Port, clients: Handle, stop: CancellationToken) -> BoxFuture<'static, Result<(), String>> {
+pub fn serve(
+    services: Services,
+    port: Port,
+    clients: Handle,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<(), String>> {
     Box::pin(serve_all(services, port, clients, stop))
 }
 
-async fn serve_all(services: Services, port: Port, clients: Handle, stop: CancellationToken) -> Result<(), String> {
+async fn serve_all(
+    services: Services,
+    port: Port,
+    clients: Handle,
+    stop: CancellationToken,
+) -> Result<(), String> {
     let (health, health_service) = tonic_health::server::health_reporter();
     let health_task = tokio::spawn(report_health(health, services.status.clone(), stop.clone()));
     let auth = services.cluster.auth().clone();
     let incoming = port.try_filter_map(|connection| {
-        std::future::ready(Ok(services.cluster.auth().accept_connection(connection, false).map(YieldingStream::new)))
+        std::future::ready(Ok(services
+            .cluster
+            .auth()
+            .accept_connection(connection, false)
+            .map(YieldingStream::new)))
     });
-    let peer = PeerServiceServer::new(peer::Peer(services.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX).accept_compressed(Gzip);
+    let peer = PeerServiceServer::new(peer::Peer(services.clone()))
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .accept_compressed(Gzip);
     let served = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .concurrency_limit_per_connection(REQUESTS_PER_CONNECTION_MAX)
-        // A node that stalls reads the requests that have timed out together with their cancellations. By default, h2 closes the
-        // connection after 20 of them, which also ends its streams.
+        // A node that stalls reads the requests that have timed out together with their
+        // cancellations. By default, h2 closes the connection after 20 of them, which also ends its
+        // streams.
         .http2_max_pending_accept_reset_streams(Some(REQUESTS_PER_CONNECTION_MAX))
         .accept_http1(true)
         .layer(web::layer(&services.cluster))
-        .layer(tower::layer::layer_fn(move |services| AuthService { auth: auth.clone(), clients: clients.clone(), services }))
+        .layer(tower::layer::layer_fn(move |services| AuthService {
+            auth: auth.clone(),
+            clients: clients.clone(),
+            services,
+        }))
         .add_routes(client_routes(&Arc::new(services.clone())))
         .add_service(health_service.accept_compressed(Gzip))
         .add_service(services.cluster.service())
@@ -95,9 +121,13 @@ async fn serve_all(services: Services, port: Port, clients: Handle, stop: Cancel
 fn client_routes(services: &Arc<Services>) -> Routes {
     let mut router = Routes::default().into_axum_router();
     for &call in Call::ALL {
-        let Some(method) = &Rpc::of(call).method else { continue };
+        let Some(method) = &Rpc::of(call).method else {
+            continue;
+        };
         let (services, bytes_max) = (services.clone(), message_bytes_max(call));
-        let serve = move |request: axum::extract::Request| (method.serve)(services.clone(), bytes_max, request.map(Body::new));
+        let serve = move |request: axum::extract::Request| {
+            (method.serve)(services.clone(), bytes_max, request.map(Body::new))
+        };
         router = router.route_service(call.path(), service_fn(serve));
     }
     reflection::add_routes(router).into()
@@ -113,24 +143,40 @@ fn message_bytes_max(call: Call) -> usize {
     }
 }
 
-/// Updates the standard health service. It reports "serving" while the node can accept commands, and "not serving" during startup, during
-/// shutdown and without a leader.
-async fn report_health(mut health: HealthReporter, status: Arc<StatusSource>, stop: CancellationToken) {
+/// Updates the standard health service. It reports "serving" while the node can accept commands,
+/// and "not serving" during startup, during shutdown and without a leader.
+async fn report_health(
+    mut health: HealthReporter,
+    status: Arc<StatusSource>,
+    stop: CancellationToken,
+) {
     let mut changes = status.cluster.status_changes();
     // Health watchers get every update, so set the status only when it changes.
     let mut reported = None;
     while !stop.is_cancelled() {
         let is_ready = status.readiness().is_ok();
         if reported.replace(is_ready) != Some(is_ready) {
-            set_health(&health, if is_ready { ServingStatus::Serving } else { ServingStatus::NotServing }).await;
+            set_health(
+                &health,
+                if is_ready {
+                    ServingStatus::Serving
+                } else {
+                    ServingStatus::NotServing
+                },
+            )
+            .await;
         }
-        // Also poll, because the Raft status does not change when the log replay ends or another node stops responding.
-        let _ = stop.run_until_cancelled(timeout(HEALTH_POLL_INTERVAL, changes.changed())).await;
+        // Also poll, because the Raft status does not change when the log replay ends or another
+        // node stops responding.
+        let _ = stop
+            .run_until_cancelled(timeout(HEALTH_POLL_INTERVAL, changes.changed()))
+            .await;
     }
     if reported != Some(false) {
         set_health(&health, ServingStatus::NotServing).await;
     }
-    // End the health watches. The server stops only after its last stream, and a client could keep a watch open indefinitely.
+    // End the health watches. The server stops only after its last stream, and a client could keep
+    // a watch open indefinitely.
     for service in HEALTH_SERVICES {
         health.clear_service_status(service).await;
     }

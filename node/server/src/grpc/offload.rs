@@ -1,5 +1,6 @@
-//! Runs a client's call on the API's threads. The gRPC port is served by the Raft runtime's threads, because other nodes use it too. Those
-//! threads only move a client's bytes: decoding the request, the handler and encoding the response all run on the API's runtime.
+//! Runs a client's call on the API's threads. The gRPC port is served by the Raft runtime's
+//! threads, because other nodes use it too. Those threads only move a client's bytes: decoding the
+//! request, the handler and encoding the response all run on the API's runtime.
 
 use axum::body::Bytes;
 use axum::http::Response;
@@ -14,10 +15,12 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::body::Body;
 
-/// Number of stream frames that are produced before the connection asks for them. Two frames hold the prefix and the bytes of one message.
+/// Number of stream frames that are produced before the connection asks for them. Two frames hold
+/// the prefix and the bytes of one message.
 const FRAMES_AHEAD: usize = 2;
 
-/// Runs `call` and its response body on `runtime`. Dropping the future or the body cancels the work.
+/// Runs `call` and its response body on `runtime`. Dropping the future or the body cancels the
+/// work.
 pub(super) async fn offload<E: Send + 'static>(
     runtime: Handle,
     active: ActiveRequest,
@@ -39,7 +42,9 @@ pub(super) async fn offload<E: Send + 'static>(
         };
         Ok(Response::from_parts(head, body))
     });
-    AbortOnDropHandle::new(task).await.unwrap_or_else(|error| Ok(Status::internal(error.to_string()).into_http()))
+    AbortOnDropHandle::new(task)
+        .await
+        .unwrap_or_else(|error| Ok(Status::internal(error.to_string()).into_http()))
 }
 
 /// Polls a body in a task of the current runtime, as fast as the returned body is read.
@@ -56,9 +61,11 @@ fn forward(mut body: Body, active: ActiveRequest) -> Body {
             }
         }
     }));
-    Body::new(StreamBody::new(ReceiverStream::new(frames).inspect(move |_| {
-        let _owned_by_the_body = (&task, &active);
-    })))
+    Body::new(StreamBody::new(ReceiverStream::new(frames).inspect(
+        move |_| {
+            let _owned_by_the_body = (&task, &active);
+        },
+    )))
 }
 
 #[cfg(test)]
@@ -68,16 +75,36 @@ mod tests {
 
     #[test]
     fn handler_and_body_run_on_the_given_runtime() {
-        let api = tokio::runtime::Builder::new_multi_thread().worker_threads(1).thread_name("api").build().expect("a runtime");
-        let thread_name = || Bytes::from(std::thread::current().name().unwrap_or_default().to_owned());
+        let api = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("api")
+            .build()
+            .expect("a runtime");
+        let thread_name =
+            || Bytes::from(std::thread::current().name().unwrap_or_default().to_owned());
         for is_streaming in [false, true] {
             let call = async move {
-                let frames = futures::stream::iter([thread_name()]).chain(futures::stream::once(async move { thread_name() }));
-                Ok::<_, Infallible>(Response::new(Body::new(StreamBody::new(frames.map(|name| Ok::<_, Status>(Frame::data(name)))))))
+                let frames = futures::stream::iter([thread_name()])
+                    .chain(futures::stream::once(async move { thread_name() }));
+                Ok::<_, Infallible>(Response::new(Body::new(StreamBody::new(
+                    frames.map(|name| Ok::<_, Status>(Frame::data(name))),
+                ))))
             };
             let names = futures::executor::block_on(async {
-                let response = offload(api.handle().clone(), ActiveRequest::default(), is_streaming, call).await.expect("a response");
-                response.into_body().collect().await.expect("a body").to_bytes()
+                let response = offload(
+                    api.handle().clone(),
+                    ActiveRequest::default(),
+                    is_streaming,
+                    call,
+                )
+                .await
+                .expect("a response");
+                response
+                    .into_body()
+                    .collect()
+                    .await
+                    .expect("a body")
+                    .to_bytes()
             });
             assert_eq!(names, "apiapi");
         }

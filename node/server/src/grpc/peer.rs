@@ -1,4 +1,5 @@
-//! `PeerService`: the calls that nodes make to each other. Leader-only calls are served or rejected here, and never forwarded again.
+//! `PeerService`: the calls that nodes make to each other. Leader-only calls are served or rejected
+//! here, and never forwarded again.
 
 use labkeeper_api::error::ApiError;
 use labkeeper_api::keys::arrival;
@@ -28,29 +29,70 @@ impl std::ops::Deref for Peer {
 impl PeerService for Peer {
     type WatchOwnedStream = ReceiverStream<Result<v1::WatchOwnedResponse, Status>>;
 
-    async fn propose(&self, request: Request<v1::ProposeRequest>) -> Result<Response<v1::ProposeResponse>, Status> {
-        Ok(Response::new(self.cluster.serve_propose(request.into_inner()).await))
+    async fn propose(
+        &self,
+        request: Request<v1::ProposeRequest>,
+    ) -> Result<Response<v1::ProposeResponse>, Status> {
+        Ok(Response::new(
+            self.cluster.serve_propose(request.into_inner()).await,
+        ))
     }
 
-    async fn read_index(&self, request: Request<v1::ReadIndexRequest>) -> Result<Response<v1::ReadIndexResponse>, Status> {
-        let kind = if request.get_ref().lease { ReadKind::Lease } else { ReadKind::ReadIndex };
-        let index = self.cluster.read_index_local(kind).await.map_err(|error| Cluster::to_status(&error.into()))?;
+    async fn read_index(
+        &self,
+        request: Request<v1::ReadIndexRequest>,
+    ) -> Result<Response<v1::ReadIndexResponse>, Status> {
+        let kind = if request.get_ref().lease {
+            ReadKind::Lease
+        } else {
+            ReadKind::ReadIndex
+        };
+        let index = self
+            .cluster
+            .read_index_local(kind)
+            .await
+            .map_err(|error| Cluster::to_status(&error.into()))?;
         Ok(Response::new(v1::ReadIndexResponse { index }))
     }
 
-    async fn admit(&self, request: Request<v1::AdmitRequest>) -> Result<Response<v1::AdmitResponse>, Status> {
-        Ok(Response::new(self.membership.admit(request.get_ref().clone(), arrival(&request)?).await.map_err(peer_status)?))
+    async fn admit(
+        &self,
+        request: Request<v1::AdmitRequest>,
+    ) -> Result<Response<v1::AdmitResponse>, Status> {
+        Ok(Response::new(
+            self.membership
+                .admit(request.get_ref().clone(), arrival(&request)?)
+                .await
+                .map_err(peer_status)?,
+        ))
     }
 
-    async fn fetch_keys(&self, request: Request<v1::FetchKeysRequest>) -> Result<Response<v1::SiteKeys>, Status> {
-        self.cluster.keys_for(arrival(&request)?).map(Response::new).map_err(|error| Cluster::to_status(&error))
+    async fn fetch_keys(
+        &self,
+        request: Request<v1::FetchKeysRequest>,
+    ) -> Result<Response<v1::SiteKeys>, Status> {
+        self.cluster
+            .keys_for(arrival(&request)?)
+            .map(Response::new)
+            .map_err(|error| Cluster::to_status(&error))
     }
 
-    async fn promote(&self, request: Request<v1::PromoteRequest>) -> Result<Response<v1::PromoteResponse>, Status> {
-        Ok(Response::new(self.membership.promote(request.into_inner()).await.map_err(peer_status)?))
+    async fn promote(
+        &self,
+        request: Request<v1::PromoteRequest>,
+    ) -> Result<Response<v1::PromoteResponse>, Status> {
+        Ok(Response::new(
+            self.membership
+                .promote(request.into_inner())
+                .await
+                .map_err(peer_status)?,
+        ))
     }
 
-    async fn remove(&self, request: Request<v1::RemoveRequest>) -> Result<Response<v1::RemoveResponse>, Status> {
+    async fn remove(
+        &self,
+        request: Request<v1::RemoveRequest>,
+    ) -> Result<Response<v1::RemoveResponse>, Status> {
         self.cluster
             .remove(NodeId(request.get_ref().node_id), &request.get_ref().actor)
             .await
@@ -58,92 +100,210 @@ impl PeerService for Peer {
         Ok(Response::new(v1::RemoveResponse {}))
     }
 
-    async fn transfer_to(&self, request: Request<v1::TransferToRequest>) -> Result<Response<v1::TransferToResponse>, Status> {
-        let term = self.cluster.transfer(NodeId(request.get_ref().node_id)).await.map_err(|error| Cluster::to_status(&error))?;
+    async fn transfer_to(
+        &self,
+        request: Request<v1::TransferToRequest>,
+    ) -> Result<Response<v1::TransferToResponse>, Status> {
+        let term = self
+            .cluster
+            .transfer(NodeId(request.get_ref().node_id))
+            .await
+            .map_err(|error| Cluster::to_status(&error))?;
         Ok(Response::new(v1::TransferToResponse { term }))
     }
 
-    async fn prepare_level(&self, request: Request<v1::PrepareLevelRequest>) -> Result<Response<v1::PrepareLevelResponse>, Status> {
+    async fn prepare_level(
+        &self,
+        request: Request<v1::PrepareLevelRequest>,
+    ) -> Result<Response<v1::PrepareLevelResponse>, Status> {
         let v1::PrepareLevelRequest { level, write } = request.into_inner();
-        self.cluster.prepare_level(level, write).map_err(|error| Cluster::to_status(&error))?;
+        self.cluster
+            .prepare_level(level, write)
+            .map_err(|error| Cluster::to_status(&error))?;
         Ok(Response::new(v1::PrepareLevelResponse {}))
     }
 
-    async fn raise_level_to(&self, request: Request<v1::RaiseLevelToRequest>) -> Result<Response<v1::RaiseLevelToResponse>, Status> {
-        let level = self.cluster.raise_level(&request.get_ref().actor).await.map_err(|error| Cluster::to_status(&error))?;
-        Ok(Response::new(v1::RaiseLevelToResponse { level: level.number() }))
+    async fn raise_level_to(
+        &self,
+        request: Request<v1::RaiseLevelToRequest>,
+    ) -> Result<Response<v1::RaiseLevelToResponse>, Status> {
+        let level = self
+            .cluster
+            .raise_level(&request.get_ref().actor)
+            .await
+            .map_err(|error| Cluster::to_status(&error))?;
+        Ok(Response::new(v1::RaiseLevelToResponse {
+            level: level.number(),
+        }))
     }
 
-    async fn compare_sites(&self, request: Request<v1::CompareSitesRequest>) -> Result<Response<v1::CompareSitesResponse>, Status> {
+    async fn compare_sites(
+        &self,
+        request: Request<v1::CompareSitesRequest>,
+    ) -> Result<Response<v1::CompareSitesResponse>, Status> {
         let arrival = arrival(&request)?.clone();
         let is_trusted = self.cluster.trusts_caller(&arrival);
         let mut request = request.into_inner();
         if !is_trusted {
             // The address goes into an alarm, whose text an unauthenticated caller must not choose.
-            request.grpc = arrival.address.map(|address| address.ip().to_string()).unwrap_or_default();
+            request.grpc = arrival
+                .address
+                .map(|address| address.ip().to_string())
+                .unwrap_or_default();
         }
-        Ok(Response::new(self.cluster.serve_compare_sites(&request, is_trusted)))
+        Ok(Response::new(
+            self.cluster.serve_compare_sites(&request, is_trusted),
+        ))
     }
 
-    async fn compare(&self, request: Request<v1::CompareRequest>) -> Result<Response<v1::CompareResponse>, Status> {
-        self.cluster.serve_compare(request.get_ref()).map(Response::new).map_err(|error| Cluster::to_status(&error))
+    async fn compare(
+        &self,
+        request: Request<v1::CompareRequest>,
+    ) -> Result<Response<v1::CompareResponse>, Status> {
+        self.cluster
+            .serve_compare(request.get_ref())
+            .map(Response::new)
+            .map_err(|error| Cluster::to_status(&error))
     }
 
-    async fn get_node_state(&self, request: Request<v1::GetNodeStateRequest>) -> Result<Response<v1::GetNodeStateResponse>, Status> {
+    async fn get_node_state(
+        &self,
+        request: Request<v1::GetNodeStateRequest>,
+    ) -> Result<Response<v1::GetNodeStateResponse>, Status> {
         if self.cluster.trusts_caller(arrival(&request)?) {
             self.status.peers.note_caller(&self.cluster, &request);
         }
-        Ok(Response::new(self.cluster.filter_state_for(arrival(&request)?, self.status.node_state())))
+        Ok(Response::new(self.cluster.filter_state_for(
+            arrival(&request)?,
+            self.status.node_state(),
+        )))
     }
 
-    async fn watch_owned(&self, request: Request<v1::WatchOwnedRequest>) -> Result<Response<Self::WatchOwnedStream>, Status> {
+    async fn watch_owned(
+        &self,
+        request: Request<v1::WatchOwnedRequest>,
+    ) -> Result<Response<Self::WatchOwnedStream>, Status> {
         let Some(identity) = self.cluster.identity() else {
-            return Err(peer_status(ApiError::new(ErrorCode::NotInitialised, "this node belongs to no cluster")));
+            return Err(peer_status(ApiError::new(
+                ErrorCode::NotInitialised,
+                "this node belongs to no cluster",
+            )));
         };
-        tracing::debug!(node = request.get_ref().node, "a peer subscribed to this node's samples");
+        tracing::debug!(
+            node = request.get_ref().node,
+            "a peer subscribed to this node's samples"
+        );
         let (out, stream) = mpsc::channel(RELAY_QUEUE);
-        let (me, cluster, stop) = (identity.node_id, Cluster::clone(&self.cluster), self.stop.clone());
-        let v1::WatchOwnedRequest { origin, next_change, accepts_encoded, .. } = request.into_inner();
+        let (me, cluster, stop) = (
+            identity.node_id,
+            Cluster::clone(&self.cluster),
+            self.stop.clone(),
+        );
+        let v1::WatchOwnedRequest {
+            origin,
+            next_change,
+            accepts_encoded,
+            ..
+        } = request.into_inner();
         match origin {
-            Some(origin) => tokio::spawn(stop.run_until_cancelled_owned(relay::forward(NodeId(origin), next_change, me, cluster, out))),
+            Some(origin) => tokio::spawn(stop.run_until_cancelled_owned(relay::forward(
+                NodeId(origin),
+                next_change,
+                me,
+                cluster,
+                out,
+            ))),
             None => {
-                let serve = relay::serve(self.tags.latest.clone(), next_change, accepts_encoded, me, cluster, out);
+                let serve = relay::serve(
+                    self.tags.latest.clone(),
+                    next_change,
+                    accepts_encoded,
+                    me,
+                    cluster,
+                    out,
+                );
                 tokio::spawn(stop.run_until_cancelled_owned(serve))
             }
         };
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 
-    async fn read_owned(&self, request: Request<v1::ReadOwnedRequest>) -> Result<Response<v1::ReadOwnedResponse>, Status> {
-        Ok(Response::new(self.tags.serve_read_owned(request.get_ref()).await?))
+    async fn read_owned(
+        &self,
+        request: Request<v1::ReadOwnedRequest>,
+    ) -> Result<Response<v1::ReadOwnedResponse>, Status> {
+        Ok(Response::new(
+            self.tags.serve_read_owned(request.get_ref()).await?,
+        ))
     }
 
-    async fn pull_audit(&self, request: Request<v1::PullAuditRequest>) -> Result<Response<v1::PullAuditResponse>, Status> {
-        self.cluster.serve_pull_audit(request.into_inner()).await.map(Response::new)
+    async fn pull_audit(
+        &self,
+        request: Request<v1::PullAuditRequest>,
+    ) -> Result<Response<v1::PullAuditResponse>, Status> {
+        self.cluster
+            .serve_pull_audit(request.into_inner())
+            .await
+            .map(Response::new)
     }
 
-    async fn list_run_files(&self, request: Request<v1::ListRunFilesRequest>) -> Result<Response<v1::ListRunFilesResponse>, Status> {
-        self.run_files().serve_list(request.into_inner()).map(Response::new).map_err(|error| run_files::to_status(&error))
+    async fn list_run_files(
+        &self,
+        request: Request<v1::ListRunFilesRequest>,
+    ) -> Result<Response<v1::ListRunFilesResponse>, Status> {
+        self.run_files()
+            .serve_list(request.into_inner())
+            .map(Response::new)
+            .map_err(|error| run_files::to_status(&error))
     }
 
-    async fn pull_run_file(&self, request: Request<v1::PullRunFileRequest>) -> Result<Response<v1::PullRunFileResponse>, Status> {
-        self.run_files().serve_pull(request.into_inner()).await.map(Response::new).map_err(|error| run_files::to_status(&error))
+    async fn pull_run_file(
+        &self,
+        request: Request<v1::PullRunFileRequest>,
+    ) -> Result<Response<v1::PullRunFileResponse>, Status> {
+        self.run_files()
+            .serve_pull(request.into_inner())
+            .await
+            .map(Response::new)
+            .map_err(|error| run_files::to_status(&error))
     }
 
-    async fn copy_run_file(&self, request: Request<v1::CopyRunFileRequest>) -> Result<Response<v1::CopyRunFileResponse>, Status> {
-        self.run_files().serve_copy(request.into_inner()).await.map(Response::new).map_err(|error| run_files::to_status(&error))
+    async fn copy_run_file(
+        &self,
+        request: Request<v1::CopyRunFileRequest>,
+    ) -> Result<Response<v1::CopyRunFileResponse>, Status> {
+        self.run_files()
+            .serve_copy(request.into_inner())
+            .await
+            .map(Response::new)
+            .map_err(|error| run_files::to_status(&error))
     }
 
-    async fn pull_history(&self, request: Request<v1::PullHistoryRequest>) -> Result<Response<v1::PullHistoryResponse>, Status> {
+    async fn pull_history(
+        &self,
+        request: Request<v1::PullHistoryRequest>,
+    ) -> Result<Response<v1::PullHistoryResponse>, Status> {
         let serving = history_sync::serve(self.history.recorder().clone(), request.into_inner());
         let stopped = || Status::unavailable("the node is shutting down");
-        let served = self.stop.run_until_cancelled(serving).await.ok_or_else(stopped)?;
-        served.map(Response::new).map_err(|error| Status::internal(error.to_string()))
+        let served = self
+            .stop
+            .run_until_cancelled(serving)
+            .await
+            .ok_or_else(stopped)?;
+        served
+            .map(Response::new)
+            .map_err(|error| Status::internal(error.to_string()))
     }
 
-    async fn compare_history(&self, request: Request<v1::CompareHistoryRequest>) -> Result<Response<v1::CompareHistoryResponse>, Status> {
-        let compared = file_sync::compare(self.history.recorder().clone(), request.into_inner()).await;
-        compared.map(Response::new).map_err(|error| Status::internal(error.to_string()))
+    async fn compare_history(
+        &self,
+        request: Request<v1::CompareHistoryRequest>,
+    ) -> Result<Response<v1::CompareHistoryResponse>, Status> {
+        let compared =
+            file_sync::compare(self.history.recorder().clone(), request.into_inner()).await;
+        compared
+            .map(Response::new)
+            .map_err(|error| Status::internal(error.to_string()))
     }
 
     async fn pull_history_file(
@@ -151,11 +311,16 @@ impl PeerService for Peer {
         request: Request<v1::PullHistoryFileRequest>,
     ) -> Result<Response<v1::PullHistoryFileResponse>, Status> {
         let served = file_sync::serve(self.history.recorder().clone(), request.into_inner()).await;
-        served.map(Response::new).map_err(|error| Status::internal(error.to_string()))
+        served
+            .map(Response::new)
+            .map_err(|error| Status::internal(error.to_string()))
     }
 }
 
 /// Converts an error to the status format that nodes use among themselves.
 fn peer_status(error: ApiError) -> Status {
-    Cluster::to_status(&ClusterError::Remote { code: error.code, message: error.message })
+    Cluster::to_status(&ClusterError::Remote {
+        code: error.code,
+        message: error.message,
+    })
 }

@@ -1,5 +1,5 @@
-//! Serves both versions of gRPC reflection. Each decodes the descriptors at its first call, because they take a megabyte and few sites use
-//! them.
+//! Serves both versions of gRPC reflection. Each decodes the descriptors at its first call, because
+//! they take a megabyte and few sites use them.
 
 use axum::Router;
 use axum::extract::Request;
@@ -16,7 +16,9 @@ use tower::{Service, ServiceExt as _, service_fn};
 
 pub(super) fn add_routes(router: Router) -> Router {
     let router = add_route(router, || Ok(builder().build_v1()?.accept_compressed(Gzip)));
-    add_route(router, || Ok(builder().build_v1alpha()?.accept_compressed(Gzip)))
+    add_route(router, || {
+        Ok(builder().build_v1alpha()?.accept_compressed(Gzip))
+    })
 }
 
 fn builder() -> Builder<'static> {
@@ -27,7 +29,12 @@ fn builder() -> Builder<'static> {
 
 fn add_route<S>(router: Router, build: fn() -> Result<S, Error>) -> Router
 where
-    S: Service<Request, Response = Response<Body>, Error = Infallible, Future: Send> + NamedService + Clone + Send + Sync + 'static,
+    S: Service<Request, Response = Response<Body>, Error = Infallible, Future: Send>
+        + NamedService
+        + Clone
+        + Send
+        + Sync
+        + 'static,
 {
     let service = Arc::new(LazyLock::new(build));
     let serve = move |request: Request| {
@@ -39,5 +46,8 @@ where
             }
         }
     };
-    router.route_service(&format!("/{}/ServerReflectionInfo", S::NAME), service_fn(serve))
+    router.route_service(
+        &format!("/{}/ServerReflectionInfo", S::NAME),
+        service_fn(serve),
+    )
 }

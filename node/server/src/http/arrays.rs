@@ -1,4 +1,5 @@
-//! `GET /api/v1/array?tag=TAG`. The body is one line with the first `GetArrayResponse` as JSON, followed by the array's raw bytes.
+//! `GET /api/v1/array?tag=TAG`. The body is one line with the first `GetArrayResponse` as JSON,
+//! followed by the array's raw bytes.
 
 use super::HttpState;
 use super::error::HttpError;
@@ -20,8 +21,14 @@ pub(crate) struct ArrayQuery {
     tag: String,
 }
 
-pub(crate) async fn get(State(state): State<HttpState>, parameters: Parameters<ArrayQuery>) -> Result<Response, HttpError> {
-    let request = v1::GetArrayRequest { tag: query(parameters)?.tag, forwarded: false };
+pub(crate) async fn get(
+    State(state): State<HttpState>,
+    parameters: Parameters<ArrayQuery>,
+) -> Result<Response, HttpError> {
+    let request = v1::GetArrayRequest {
+        tag: query(parameters)?.tag,
+        forwarded: false,
+    };
     let messages = arrays::get(&state.services, request).await?;
     let body = Body::from_stream(messages.map(|message| message.and_then(encode)));
     Ok(([(CONTENT_TYPE, "application/octet-stream")], body).into_response())
@@ -31,7 +38,8 @@ fn encode(message: v1::GetArrayResponse) -> Result<Vec<u8>, ApiError> {
     if message.reading.is_none() {
         return Ok(message.data);
     }
-    let mut line = serde_json::to_vec(&message).map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+    let mut line = serde_json::to_vec(&message)
+        .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     line.push(b'\n');
     Ok(line)
 }

@@ -1,16 +1,23 @@
-//! Converts OpenMetrics text to the Prometheus text format 0.0.4, for scrapers and users that do not ask for OpenMetrics.
+//! Converts OpenMetrics text to the Prometheus text format 0.0.4, for scrapers and users that do
+//! not ask for OpenMetrics.
 //!
-//! The sample lines are identical. Only the families differ: a Prometheus family has the full name of its samples, including `_total`, and
-//! there are fewer types.
+//! The sample lines are identical. Only the families differ: a Prometheus family has the full name
+//! of its samples, including `_total`, and there are fewer types.
 
 use std::collections::BTreeMap;
 
 pub(super) fn to_prometheus_text(open_metrics: &str) -> String {
-    // Collect the types first. A family's HELP line comes before its TYPE line, and the name in both depends on the type.
-    let types: BTreeMap<&str, &str> = open_metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')).collect();
+    // Collect the types first. A family's HELP line comes before its TYPE line, and the name in
+    // both depends on the type.
+    let types: BTreeMap<&str, &str> = open_metrics
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
+        .collect();
     let mut text = String::with_capacity(open_metrics.len());
     for line in open_metrics.lines() {
-        let words = line.strip_prefix("# ").map(|comment| comment.splitn(3, ' ').collect::<Vec<_>>());
+        let words = line
+            .strip_prefix("# ")
+            .map(|comment| comment.splitn(3, ' ').collect::<Vec<_>>());
         match words.as_deref() {
             None => text.push_str(line),
             Some([keyword @ ("HELP" | "TYPE"), family, rest]) => {

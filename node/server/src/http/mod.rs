@@ -1,5 +1,6 @@
-//! The HTTP server: the web UI's files, the API in canonical protobuf JSON, the live socket, health checks and metrics. `table.rs` lists
-//! the routes that are authorized, and `router` below adds the others.
+//! The HTTP server: the web UI's files, the API in canonical protobuf JSON, the live socket, health
+//! checks and metrics. `table.rs` lists the routes that are authorized, and `router` below adds the
+//! others.
 
 mod accept;
 pub(crate) mod arrays;
@@ -77,10 +78,27 @@ pub enum HttpPortKind {
 ///
 /// # Errors
 /// Fails if the listener fails.
-pub fn serve(state: HttpState, kind: HttpPortKind, port: Port, stop: CancellationToken) -> BoxFuture<'static, Result<(), String>> {
-    let listener = HttpListener { port, auth: state.services.cluster.auth().clone(), kind };
-    let serving = axum::serve(listener, router(state, kind).into_make_service_with_connect_info::<HttpConnection>());
-    Box::pin(async { serving.with_graceful_shutdown(stop.cancelled_owned()).await.map_err(|error| error.to_string()) })
+pub fn serve(
+    state: HttpState,
+    kind: HttpPortKind,
+    port: Port,
+    stop: CancellationToken,
+) -> BoxFuture<'static, Result<(), String>> {
+    let listener = HttpListener {
+        port,
+        auth: state.services.cluster.auth().clone(),
+        kind,
+    };
+    let serving = axum::serve(
+        listener,
+        router(state, kind).into_make_service_with_connect_info::<HttpConnection>(),
+    );
+    Box::pin(async {
+        serving
+            .with_graceful_shutdown(stop.cancelled_owned())
+            .await
+            .map_err(|error| error.to_string())
+    })
 }
 
 fn router(state: HttpState, kind: HttpPortKind) -> Router {
@@ -89,7 +107,12 @@ fn router(state: HttpState, kind: HttpPortKind) -> Router {
     let ui_files = Extension(state.find_ui_file);
     let router = match kind {
         HttpPortKind::Full => table_router(|path| (!path.starts_with(API_PREFIX)).then_some(path))
-            .nest(API_PREFIX, table_router(|path| path.strip_prefix(API_PREFIX)).fallback(unknown_path).layer(origin_check))
+            .nest(
+                API_PREFIX,
+                table_router(|path| path.strip_prefix(API_PREFIX))
+                    .fallback(unknown_path)
+                    .layer(origin_check),
+            )
             // These routes need no authentication.
             .route("/healthz", get(health::healthz))
             .route("/readyz", get(health::readyz))
@@ -97,15 +120,29 @@ fn router(state: HttpState, kind: HttpPortKind) -> Router {
             .route("/lite.css", get(lite::style))
             .fallback(assets::serve)
             .with_state(state),
-        HttpPortKind::ReadOnly { .. } => view::router().layer(origin_check).with_state(ReadOnlyApi::for_viewers(state.services)),
-        HttpPortKind::Metrics => table_router(|path| path.starts_with("/metrics").then_some(path)).with_state(state),
+        HttpPortKind::ReadOnly { .. } => view::router()
+            .layer(origin_check)
+            .with_state(ReadOnlyApi::for_viewers(state.services)),
+        HttpPortKind::Metrics => {
+            table_router(|path| path.starts_with("/metrics").then_some(path)).with_state(state)
+        }
     };
-    // Compression shrinks the web UI to a third, and the metadata of 10,000 tags to a tenth. That saves seconds on a slow link.
-    // The fonts are already compressed.
-    let compression = CompressionLayer::new().compress_when(DefaultPredicate::new().and(NotForContentType::const_new("font/")));
-    router.layer(ui_files).layer(compression).layer(from_fn_with_state((auth, kind), middleware::check_request))
+    // Compression shrinks the web UI to a third, and the metadata of 10,000 tags to a tenth. That
+    // saves seconds on a slow link. The fonts are already compressed.
+    let compression = CompressionLayer::new()
+        .compress_when(DefaultPredicate::new().and(NotForContentType::const_new("font/")));
+    router
+        .layer(ui_files)
+        .layer(compression)
+        .layer(from_fn_with_state((auth, kind), middleware::check_request))
 }
 
 async fn unknown_path() -> (StatusCode, HttpError) {
-    (StatusCode::NOT_FOUND, HttpError(ApiError::new(ErrorCode::BadRequest, "there is no such path under /api/v1")))
+    (
+        StatusCode::NOT_FOUND,
+        HttpError(ApiError::new(
+            ErrorCode::BadRequest,
+            "there is no such path under /api/v1",
+        )),
+    )
 }

@@ -1,5 +1,5 @@
-//! Builds request messages from queries whose parameters differ from the fields of the message. A new call needs nothing here if it uses
-//! `request::query`.
+//! Builds request messages from queries whose parameters differ from the fields of the message. A
+//! new call needs nothing here if it uses `request::query`.
 
 use super::request::{Parameters, query};
 use axum::extract::Path;
@@ -18,8 +18,12 @@ pub(crate) struct CommandsQuery {
     limit: u32,
 }
 
-pub(crate) fn commands(parameters: Parameters<CommandsQuery>) -> Result<v1::ListCommandsRequest, ApiError> {
-    Ok(v1::ListCommandsRequest { limit: query(parameters)?.limit })
+pub(crate) fn commands(
+    parameters: Parameters<CommandsQuery>,
+) -> Result<v1::ListCommandsRequest, ApiError> {
+    Ok(v1::ListCommandsRequest {
+        limit: query(parameters)?.limit,
+    })
 }
 
 #[derive(Default, Deserialize)]
@@ -29,15 +33,26 @@ pub(crate) struct WaitQuery {
     wait_ms_max: u32,
 }
 
-pub(crate) fn command((Path(id), parameters): (Path<String>, Parameters<WaitQuery>)) -> Result<v1::GetCommandRequest, ApiError> {
+pub(crate) fn command(
+    (Path(id), parameters): (Path<String>, Parameters<WaitQuery>),
+) -> Result<v1::GetCommandRequest, ApiError> {
     let WaitQuery { wait, wait_ms_max } = query(parameters)?;
     let wait = match wait.as_str() {
         "" | "committed" => v1::WaitLevel::Committed,
         "written" => v1::WaitLevel::Written,
         "verified" => v1::WaitLevel::Verified,
-        other => return Err(ApiError::new(ErrorCode::BadRequest, format!("wait: {other:?} is not committed, written or verified"))),
+        other => {
+            return Err(ApiError::new(
+                ErrorCode::BadRequest,
+                format!("wait: {other:?} is not committed, written or verified"),
+            ));
+        }
     };
-    Ok(v1::GetCommandRequest { id, wait: wait.into(), wait_ms_max })
+    Ok(v1::GetCommandRequest {
+        id,
+        wait: wait.into(),
+        wait_ms_max,
+    })
 }
 
 #[derive(Default, Deserialize)]
@@ -48,9 +63,19 @@ pub(crate) struct JournalQuery {
     before: u64,
 }
 
-pub(crate) fn journal(parameters: Parameters<JournalQuery>) -> Result<v1::ListAlarmJournalRequest, ApiError> {
-    let JournalQuery { limit, alarm, before } = query(parameters)?;
-    Ok(v1::ListAlarmJournalRequest { limit, alarm, before })
+pub(crate) fn journal(
+    parameters: Parameters<JournalQuery>,
+) -> Result<v1::ListAlarmJournalRequest, ApiError> {
+    let JournalQuery {
+        limit,
+        alarm,
+        before,
+    } = query(parameters)?;
+    Ok(v1::ListAlarmJournalRequest {
+        limit,
+        alarm,
+        before,
+    })
 }
 
 #[derive(Deserialize)]
@@ -61,7 +86,9 @@ pub(crate) struct ExplainQuery {
     actor: String,
 }
 
-pub(crate) fn explain(parameters: Parameters<ExplainQuery>) -> Result<v1::ExplainTagRequest, ApiError> {
+pub(crate) fn explain(
+    parameters: Parameters<ExplainQuery>,
+) -> Result<v1::ExplainTagRequest, ApiError> {
     let ExplainQuery { tag, actor } = query(parameters)?;
     Ok(v1::ExplainTagRequest { tag, actor })
 }
@@ -79,8 +106,22 @@ pub(crate) struct AuditQuery {
 }
 
 pub(crate) fn audit(parameters: Parameters<AuditQuery>) -> Result<v1::ListAuditRequest, ApiError> {
-    let AuditQuery { from, limit, actions, targets, since: since_unix_ms, until: until_unix_ms } = query(parameters)?;
-    Ok(v1::ListAuditRequest { from, limit, actions: split_list(&actions), targets: split_list(&targets), since_unix_ms, until_unix_ms })
+    let AuditQuery {
+        from,
+        limit,
+        actions,
+        targets,
+        since: since_unix_ms,
+        until: until_unix_ms,
+    } = query(parameters)?;
+    Ok(v1::ListAuditRequest {
+        from,
+        limit,
+        actions: split_list(&actions),
+        targets: split_list(&targets),
+        since_unix_ms,
+        until_unix_ms,
+    })
 }
 
 /// Lists are separated by commas.
@@ -100,7 +141,9 @@ pub(crate) struct LogbookQuery {
     page_token: String,
 }
 
-pub(crate) fn logbook(parameters: Parameters<LogbookQuery>) -> Result<v1::ListLogbookRequest, ApiError> {
+pub(crate) fn logbook(
+    parameters: Parameters<LogbookQuery>,
+) -> Result<v1::ListLogbookRequest, ApiError> {
     let query = query(parameters)?;
     Ok(v1::ListLogbookRequest {
         kinds: split_list(&query.kinds),
@@ -125,7 +168,9 @@ pub(crate) struct DocumentsQuery {
     linearizable: bool,
 }
 
-pub(crate) fn documents(parameters: Parameters<DocumentsQuery>) -> Result<v1::ListDocumentsRequest, ApiError> {
+pub(crate) fn documents(
+    parameters: Parameters<DocumentsQuery>,
+) -> Result<v1::ListDocumentsRequest, ApiError> {
     let DocumentsQuery { kind, linearizable } = query(parameters)?;
     Ok(v1::ListDocumentsRequest { kind, linearizable })
 }
@@ -141,9 +186,21 @@ pub(crate) struct DocumentQuery {
     linearizable: bool,
 }
 
-pub(crate) fn document(parameters: Parameters<DocumentQuery>) -> Result<v1::GetDocumentRequest, ApiError> {
-    let DocumentQuery { kind, name, revision, linearizable } = query(parameters)?;
-    Ok(v1::GetDocumentRequest { kind, name, revision, linearizable })
+pub(crate) fn document(
+    parameters: Parameters<DocumentQuery>,
+) -> Result<v1::GetDocumentRequest, ApiError> {
+    let DocumentQuery {
+        kind,
+        name,
+        revision,
+        linearizable,
+    } = query(parameters)?;
+    Ok(v1::GetDocumentRequest {
+        kind,
+        name,
+        revision,
+        linearizable,
+    })
 }
 
 #[derive(Deserialize)]
@@ -158,20 +215,45 @@ pub(crate) struct RunQuery {
 }
 
 pub(crate) fn run(parameters: Parameters<RunQuery>) -> Result<v1::GetRunRequest, ApiError> {
-    let RunQuery { device, from, limit, linearizable } = query(parameters)?;
-    Ok(v1::GetRunRequest { device, from, limit, linearizable })
+    let RunQuery {
+        device,
+        from,
+        limit,
+        linearizable,
+    } = query(parameters)?;
+    Ok(v1::GetRunRequest {
+        device,
+        from,
+        limit,
+        linearizable,
+    })
 }
 
-/// Reads the fields of a search for runs. `conditions` may be repeated, because a condition can contain a comma.
-pub(crate) fn runs(parameters: Parameters<Vec<(String, String)>>) -> Result<v1::ListRunsRequest, ApiError> {
-    let (conditions, fields): (Vec<_>, Vec<_>) = query(parameters)?.into_iter().partition(|(name, _)| name == "conditions");
+/// Reads the fields of a search for runs. `conditions` may be repeated, because a condition can
+/// contain a comma.
+pub(crate) fn runs(
+    parameters: Parameters<Vec<(String, String)>>,
+) -> Result<v1::ListRunsRequest, ApiError> {
+    let (conditions, fields): (Vec<_>, Vec<_>) = query(parameters)?
+        .into_iter()
+        .partition(|(name, _)| name == "conditions");
     let to_json = |(name, text): (String, String)| {
         let flag = text.parse::<bool>().ok().filter(|_| name == "linearizable");
-        (name, flag.map_or(serde_json::Value::String(text), serde_json::Value::Bool))
+        (
+            name,
+            flag.map_or(serde_json::Value::String(text), serde_json::Value::Bool),
+        )
     };
-    let request: v1::ListRunsRequest = serde_json::from_value(fields.into_iter().map(to_json).collect())
-        .map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("query: {error}")))?;
-    Ok(v1::ListRunsRequest { conditions: conditions.into_iter().map(|(_, condition)| condition).collect(), ..request })
+    let request: v1::ListRunsRequest =
+        serde_json::from_value(fields.into_iter().map(to_json).collect())
+            .map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("query: {error}")))?;
+    Ok(v1::ListRunsRequest {
+        conditions: conditions
+            .into_iter()
+            .map(|(_, condition)| condition)
+            .collect(),
+        ..request
+    })
 }
 
 #[derive(Default, Deserialize)]
@@ -180,8 +262,12 @@ pub(crate) struct ClusterQuery {
     why: bool,
 }
 
-pub(crate) fn cluster(parameters: Parameters<ClusterQuery>) -> Result<v1::GetClusterStatusRequest, ApiError> {
-    Ok(v1::GetClusterStatusRequest { why: query(parameters)?.why })
+pub(crate) fn cluster(
+    parameters: Parameters<ClusterQuery>,
+) -> Result<v1::GetClusterStatusRequest, ApiError> {
+    Ok(v1::GetClusterStatusRequest {
+        why: query(parameters)?.why,
+    })
 }
 
 #[derive(Default, Deserialize)]
@@ -191,7 +277,10 @@ pub(crate) struct TreeQuery {
 }
 
 pub(crate) fn tree(parameters: Parameters<TreeQuery>) -> Result<v1::GetTreeRequest, ApiError> {
-    Ok(v1::GetTreeRequest { node: query(parameters)?.node, passed_on: false })
+    Ok(v1::GetTreeRequest {
+        node: query(parameters)?.node,
+        passed_on: false,
+    })
 }
 
 #[derive(Deserialize)]
@@ -204,5 +293,9 @@ pub(crate) struct TaskQuery {
 
 pub(crate) fn task(parameters: Parameters<TaskQuery>) -> Result<v1::GetTaskRequest, ApiError> {
     let TaskQuery { node, path } = query(parameters)?;
-    Ok(v1::GetTaskRequest { node, path, passed_on: false })
+    Ok(v1::GetTaskRequest {
+        node,
+        path,
+        passed_on: false,
+    })
 }

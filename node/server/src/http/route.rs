@@ -31,20 +31,43 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    pub(crate) fn get<T: 'static>(path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Self {
-        Self { method: Method::GET, path, handler: get(handler), authorizes_itself: false }
+    pub(crate) fn get<T: 'static>(
+        path: &'static str,
+        handler: impl HttpHandler<T, HttpState>,
+    ) -> Self {
+        Self {
+            method: Method::GET,
+            path,
+            handler: get(handler),
+            authorizes_itself: false,
+        }
     }
 
-    pub(crate) fn post<T: 'static>(path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Self {
-        Self { method: Method::POST, path, handler: post(handler), authorizes_itself: false }
+    pub(crate) fn post<T: 'static>(
+        path: &'static str,
+        handler: impl HttpHandler<T, HttpState>,
+    ) -> Self {
+        Self {
+            method: Method::POST,
+            path,
+            handler: post(handler),
+            authorizes_itself: false,
+        }
     }
 
-    pub(crate) fn socket<T: 'static>(path: &'static str, handler: impl HttpHandler<T, HttpState>) -> Self {
-        Self { authorizes_itself: true, ..Self::get(path, handler) }
+    pub(crate) fn socket<T: 'static>(
+        path: &'static str,
+        handler: impl HttpHandler<T, HttpState>,
+    ) -> Self {
+        Self {
+            authorizes_itself: true,
+            ..Self::get(path, handler)
+        }
     }
 }
 
-/// Returns an axum handler that builds a request with `read`, passes it to `handler`, and sends the response as JSON.
+/// Returns an axum handler that builds a request with `read`, passes it to `handler`, and sends the
+/// response as JSON.
 pub(crate) fn json_handler<H, R, Types, X, Via>(
     handler: H,
     read: fn(X) -> Result<R, ApiError>,
@@ -61,21 +84,34 @@ where
     }
 }
 
-/// Returns a router with some routes of the table. `select` gives a route's path in this router, or `None` to leave the route out.
+/// Returns a router with some routes of the table. `select` gives a route's path in this router, or
+/// `None` to leave the route out.
 pub(super) fn table_router(select: fn(&str) -> Option<&str>) -> Router<HttpState> {
     let mut router = Router::new();
     for &call in Call::ALL {
         for route in &Rpc::of(call).routes {
-            let Some(path) = select(route.path) else { continue };
+            let Some(path) = select(route.path) else {
+                continue;
+            };
             let handler = route.handler.clone();
-            router = router.route(path, if route.authorizes_itself { handler } else { authorized(call, handler) });
+            router = router.route(
+                path,
+                if route.authorizes_itself {
+                    handler
+                } else {
+                    authorized(call, handler)
+                },
+            );
         }
     }
     router
 }
 
 /// Makes a route require the permission of `call`.
-pub(super) fn authorized<S: Clone + Send + Sync + 'static>(call: Call, route: MethodRouter<S>) -> MethodRouter<S> {
+pub(super) fn authorized<S: Clone + Send + Sync + 'static>(
+    call: Call,
+    route: MethodRouter<S>,
+) -> MethodRouter<S> {
     route.route_layer(from_fn_with_state(call, authorize_request))
 }
 
@@ -86,14 +122,25 @@ async fn authorize_request(
     next: Next,
 ) -> Result<Response, HttpError> {
     // The web UI polls all day. Only user actions (POST) keep a login session from expiring.
-    let authorized = context.authorize_call(call, request.method() == Method::POST).await?;
-    let bytes_max = authorized.request_bytes_max().unwrap_or(super::REQUEST_BYTES_MAX);
+    let authorized = context
+        .authorize_call(call, request.method() == Method::POST)
+        .await?;
+    let bytes_max = authorized
+        .request_bytes_max()
+        .unwrap_or(super::REQUEST_BYTES_MAX);
     DefaultBodyLimit::max(bytes_max).apply(&mut request);
-    let response = authorized.caller.scope(BODY_BYTES_MAX.scope(bytes_max, next.run(request))).await;
+    let response = authorized
+        .caller
+        .scope(BODY_BYTES_MAX.scope(bytes_max, next.run(request)))
+        .await;
     let is_buffered = response.body().size_hint().exact().is_some();
     Ok(if is_buffered {
         response
     } else {
-        response.map(|body| Body::new(ReauthorizingBody::new(body, authorized, |error| Err(axum::Error::new(error)))))
+        response.map(|body| {
+            Body::new(ReauthorizingBody::new(body, authorized, |error| {
+                Err(axum::Error::new(error))
+            }))
+        })
     })
 }

@@ -1,7 +1,8 @@
 //! The HTTP response with the site configuration. Every page of the web UI requests it.
 //!
-//! A tag's protobuf message takes over a kilobyte, and the allocator keeps that memory for each thread that has served a request. The tags
-//! are therefore converted one at a time, while the JSON is written.
+//! A tag's protobuf message takes over a kilobyte, and the allocator keeps that memory for each
+//! thread that has served a request. The tags are therefore converted one at a time, while the JSON
+//! is written.
 
 use super::HttpState;
 use axum::Json;
@@ -18,7 +19,10 @@ use std::collections::BTreeMap;
 
 /// Returns the same content as [`labkeeper_api::site::get`] without pages.
 pub(crate) async fn get(State(state): State<HttpState>) -> Response {
-    let (version, site) = state.services.cluster.read(|machine| (machine.site_version(), machine.site().clone()));
+    let (version, site) = state
+        .services
+        .cluster
+        .read(|machine| (machine.site_version(), machine.site().clone()));
     let may_see_secrets = caller().has_permission(Permission::Configure);
     run_blocking(|| Json(ResponseJson::new(version, &site, may_see_secrets)).into_response())
 }
@@ -43,31 +47,68 @@ struct SiteJson<'a> {
 struct DeviceJson<'a> {
     #[serde(flatten)]
     other_fields: v1::Device,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", serialize_with = "serialize_tags")]
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        serialize_with = "serialize_tags"
+    )]
     tags: &'a BTreeMap<Name, TagSpec>,
 }
 
-fn serialize_tags<S: Serializer>(tags: &BTreeMap<Name, TagSpec>, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_map(tags.iter().map(|(name, tag)| (name.as_str(), v1::Tag::from(tag))))
+fn serialize_tags<S: Serializer>(
+    tags: &BTreeMap<Name, TagSpec>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(
+        tags.iter()
+            .map(|(name, tag)| (name.as_str(), v1::Tag::from(tag))),
+    )
 }
 
 impl<'a> ResponseJson<'a> {
     fn new(version: u64, site: &'a SiteSpec, may_see_secrets: bool) -> Self {
-        let shown = if may_see_secrets { without_tags(site) } else { without_tags(site).redacted() };
+        let shown = if may_see_secrets {
+            without_tags(site)
+        } else {
+            without_tags(site).redacted()
+        };
         let mut other_fields = v1::Site::from(&shown);
         let devices = std::mem::take(&mut other_fields.devices);
         let with_tags = site.devices.iter().filter_map(|(name, device)| {
-            Some((name.as_str(), DeviceJson { other_fields: devices.get(name.as_str())?.clone(), tags: &device.tags }))
+            Some((
+                name.as_str(),
+                DeviceJson {
+                    other_fields: devices.get(name.as_str())?.clone(),
+                    tags: &device.tags,
+                },
+            ))
         });
         let capabilities = labkeeper_api::site::capabilities(site).collect();
-        let site = (version != 0).then(|| SiteJson { other_fields, devices: with_tags.collect() });
-        Self { site, other_fields: v1::GetSiteResponse { version, capabilities, ..Default::default() } }
+        let site = (version != 0).then(|| SiteJson {
+            other_fields,
+            devices: with_tags.collect(),
+        });
+        Self {
+            site,
+            other_fields: v1::GetSiteResponse {
+                version,
+                capabilities,
+                ..Default::default()
+            },
+        }
     }
 }
 
 /// Copies the configuration without its tags.
 fn without_tags(site: &SiteSpec) -> SiteSpec {
-    let devices = site.devices.iter().map(|(name, device)| (name.clone(), DeviceSpec { tags: TagMap::default(), ..device.clone() }));
+    let devices = site.devices.iter().map(|(name, device)| {
+        (
+            name.clone(),
+            DeviceSpec {
+                tags: TagMap::default(),
+                ..device.clone()
+            },
+        )
+    });
     SiteSpec {
         name: site.name.clone(),
         failback: site.failback,
@@ -105,11 +146,23 @@ mod tests {
             "routes": {"pager": {"webhook": "https://pager.example/key", "minPriority": "low"}},
         }))?;
         let site = SiteSpec::try_from(site)?;
-        let whole = |site: &SiteSpec| to_value(v1::GetSiteResponse { site: Some(site.into()), version: 7, ..Default::default() });
+        let whole = |site: &SiteSpec| {
+            to_value(v1::GetSiteResponse {
+                site: Some(site.into()),
+                version: 7,
+                ..Default::default()
+            })
+        };
         assert_eq!(to_value(ResponseJson::new(7, &site, true))?, whole(&site)?);
-        assert_eq!(to_value(ResponseJson::new(7, &site, false))?, whole(&site.clone().redacted())?);
+        assert_eq!(
+            to_value(ResponseJson::new(7, &site, false))?,
+            whole(&site.clone().redacted())?
+        );
         assert_ne!(whole(&site)?, whole(&site.clone().redacted())?);
-        assert_eq!(to_value(ResponseJson::new(0, &SiteSpec::default(), true))?, json!({}));
+        assert_eq!(
+            to_value(ResponseJson::new(0, &SiteSpec::default(), true))?,
+            json!({})
+        );
         Ok(())
     }
 }

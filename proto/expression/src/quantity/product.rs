@@ -1,4 +1,5 @@
-//! Finds the unit of a product. A product of two units is in the SI unit without a prefix: millivolts times amperes gives watts.
+//! Finds the unit of a product. A product of two units is in the SI unit without a prefix:
+//! millivolts times amperes gives watts.
 
 use super::{Converter, Quantity, chain_of, converted};
 use crate::check::mismatch_at;
@@ -10,22 +11,37 @@ use crate::unit::{Conversion, Mismatch, Unit};
 use labkeeper_model::msg;
 
 impl Converter<'_> {
-    pub(super) fn product(&mut self, offset: usize, factors: Vec<(Operator, Quantity)>) -> Result<(NodeKind, Weight), ExpressionError> {
+    pub(super) fn product(
+        &mut self,
+        offset: usize,
+        factors: Vec<(Operator, Quantity)>,
+    ) -> Result<(NodeKind, Weight), ExpressionError> {
         let (mut unit, mut weight) = (Unit::ANY, Weight::NoTemperature);
         // The product of the constants so far, and whether there was no other factor.
         let (mut coefficient, mut is_constant) = (1.0, true);
         let mut nodes = Vec::new();
         for (operator, factor) in factors {
             let (right, is_divisor) = (factor.unit(), operator == Operator::Divide);
-            let constant = factor.constant().map(|constant| if is_divisor { constant.recip() } else { constant });
-            let simple =
-                if is_divisor { unit.quotient_unit(&right) } else { unit.product_unit(&right).map(|unit| (unit, Conversion::IDENTITY)) };
+            let constant = factor.constant().map(|constant| {
+                if is_divisor {
+                    constant.recip()
+                } else {
+                    constant
+                }
+            });
+            let simple = if is_divisor {
+                unit.quotient_unit(&right)
+            } else {
+                unit.product_unit(&right)
+                    .map(|unit| (unit, Conversion::IDENTITY))
+            };
             let (next, conversion) = simple
                 .or_else(|_| compound([(&unit, weight), (&right, factor.weight)], is_divisor))
                 .map_err(mismatch_at(factor.node.offset))?;
             weight = match (weight, factor.weight) {
                 _ if next.kelvins().is_none() => Weight::NoTemperature,
-                // Watts times K/W is a difference, but the voltage of a sensor times K/V may be a temperature.
+                // Watts times K/W is a difference, but the voltage of a sensor times K/V may be a
+                // temperature.
                 (Weight::NoTemperature, Weight::NoTemperature) => Weight::Unknown,
                 (left, Weight::NoTemperature) => left.times(constant),
                 (_, _) if is_divisor => Weight::Unknown,
@@ -36,16 +52,32 @@ impl Converter<'_> {
             is_constant &= constant.is_some();
             self.observations.factors.extend(constant);
             self.observations.conversions.push(conversion);
-            self.observations.has_ratio |= unit.is_any() && constant.is_none() && (is_divisor || !right.is_any());
+            self.observations.has_ratio |=
+                unit.is_any() && constant.is_none() && (is_divisor || !right.is_any());
             nodes.push((operator, converted(factor.node, conversion, Unit::ANY)));
         }
         self.observations.factors.push(coefficient);
-        Ok((converted(Node { offset, kind: chain_of(nodes) }, Conversion::IDENTITY, unit).kind, weight))
+        Ok((
+            converted(
+                Node {
+                    offset,
+                    kind: chain_of(nodes),
+                },
+                Conversion::IDENTITY,
+                unit,
+            )
+            .kind,
+            weight,
+        ))
     }
 }
 
-/// Returns the unit of a product or quotient of two units, and the conversion of the right operand that puts the result in that unit.
-fn compound(operands: [(&Unit, Weight); 2], is_divisor: bool) -> Result<(Unit, Conversion), Mismatch> {
+/// Returns the unit of a product or quotient of two units, and the conversion of the right operand
+/// that puts the result in that unit.
+fn compound(
+    operands: [(&Unit, Weight); 2],
+    is_divisor: bool,
+) -> Result<(Unit, Conversion), Mismatch> {
     let [left, right] = operands.map(|(unit, weight)| {
         if unit.has_offset() && weight.known() != Some(0.0) {
             let message = msg!(product_with_temperature, unit);
@@ -61,5 +93,12 @@ fn compound(operands: [(&Unit, Weight); 2], is_divisor: bool) -> Result<(Unit, C
         (true, false) if !is_divisor => (operands[1].0.clone(), right.scale),
         _ => (product.coherent_unit(), 1.0),
     };
-    Ok((unit, if is_divisor { Conversion::ratio(unit_scale, product.scale) } else { Conversion::ratio(product.scale, unit_scale) }))
+    Ok((
+        unit,
+        if is_divisor {
+            Conversion::ratio(unit_scale, product.scale)
+        } else {
+            Conversion::ratio(product.scale, unit_scale)
+        },
+    ))
 }

@@ -1,4 +1,5 @@
-//! Finds formulas that follow the unit rules, but probably do not give the value that their author means.
+//! Finds formulas that follow the unit rules, but probably do not give the value that their author
+//! means.
 
 use super::offset_weight;
 use super::sum::is_near_one;
@@ -9,7 +10,8 @@ use crate::unit::{Conversion, Unit};
 /// A message and a remedy.
 pub(crate) type Warning = (String, String);
 
-/// The factors between common prefixes and units of time. They may be one step of a conversion, as 1000 is from joules to kWh.
+/// The factors between common prefixes and units of time. They may be one step of a conversion, as
+/// 1000 is from joules to kWh.
 const UNIT_FACTORS: [f64; 5] = [60.0, 1e3, 3_600.0, 1e6, 1e9];
 
 /// The constants and the implicit conversions of one formula.
@@ -41,7 +43,9 @@ fn resembles(a: f64, b: f64) -> bool {
 impl Observations {
     /// Sets the warning for a result in `unit` that is converted to `target`.
     pub(super) fn result(&mut self, unit: &Unit, weight: Weight, target: &Unit) {
-        let Ok(conversion) = unit.si_conversion_to(target, offset_weight(weight)) else { return };
+        let Ok(conversion) = unit.si_conversion_to(target, offset_weight(weight)) else {
+            return;
+        };
         self.conversions.push(conversion);
         self.warning = self
             .repeated_conversion()
@@ -54,10 +58,14 @@ impl Observations {
         let is_repeated = |conversion: &Conversion| {
             let scale = conversion.factor();
             let is_scale = |factor: &f64| {
-                UNIT_FACTORS.iter().chain([&scale]).any(|known| resembles(*factor, *known) || resembles(factor.recip(), *known))
+                UNIT_FACTORS
+                    .iter()
+                    .chain([&scale])
+                    .any(|known| resembles(*factor, *known) || resembles(factor.recip(), *known))
             };
             let is_offset = |(summand, _): &(f64, Unit)| resembles(*summand, conversion.apply(0.0));
-            (!resembles(scale, 1.0) && self.factors.iter().any(is_scale)) || self.summands.iter().any(is_offset)
+            (!resembles(scale, 1.0) && self.factors.iter().any(is_scale))
+                || self.summands.iter().any(is_offset)
         };
         self.conversions.iter().any(is_repeated).then(|| {
             let message = "a constant looks like a unit conversion, but units are converted automatically, so it may be applied twice";
@@ -69,40 +77,73 @@ impl Observations {
         if !self.has_ratio || !unit.is_any() {
             return None;
         }
-        let whole = SiUnit::of(target).filter(|target| target.exponents.is_empty() && target.scale < 1.0)?.scale.recip();
-        let message = format!("a ratio is not converted to {target}, so one half is shown as 0.5 {target}");
-        (!self.factors.iter().any(|factor| resembles(*factor, whole))).then(|| (message, format!("multiply the ratio by {whole:.0}")))
+        let whole = SiUnit::of(target)
+            .filter(|target| target.exponents.is_empty() && target.scale < 1.0)?
+            .scale
+            .recip();
+        let message =
+            format!("a ratio is not converted to {target}, so one half is shown as 0.5 {target}");
+        (!self.factors.iter().any(|factor| resembles(*factor, whole)))
+            .then(|| (message, format!("multiply the ratio by {whole:.0}")))
     }
 
     fn unclear_temperature(&self, unit: &Unit, weight: Weight, target: &Unit) -> Option<Warning> {
-        let is_multiple = weight.known().is_some_and(|weight| weight != 0.0 && !is_near_one(weight));
+        let is_multiple = weight
+            .known()
+            .is_some_and(|weight| weight != 0.0 && !is_near_one(weight));
         let is_plain_difference = weight.known() == Some(0.0) && !target.has_offset();
-        if (self.mixes_temperatures && is_multiple) || (self.subtracts_mixed && !is_plain_difference) {
-            let message = "a value in kelvin counts as a temperature in this sum, and not as a difference";
-            return Some((message.into(), "write number(x, K) for a difference, or number(x, degC) for each temperature".into()));
+        if (self.mixes_temperatures && is_multiple)
+            || (self.subtracts_mixed && !is_plain_difference)
+        {
+            let message =
+                "a value in kelvin counts as a temperature in this sum, and not as a difference";
+            return Some((
+                message.into(),
+                "write number(x, K) for a difference, or number(x, degC) for each temperature"
+                    .into(),
+            ));
         }
-        let is_in_degrees = self.has_difference_in_degrees || (weight.known() == Some(0.0) && target.has_offset());
+        let is_in_degrees =
+            self.has_difference_in_degrees || (weight.known() == Some(0.0) && target.has_offset());
         if (self.reads_mixed || self.subtracts_mixed) && is_in_degrees {
             let message = "degrees minus kelvin is a difference of two temperatures, so it is converted to degrees without an offset";
-            return Some((message.into(), "to subtract a margin, write number(x, K) in that subtraction".into()));
+            return Some((
+                message.into(),
+                "to subtract a margin, write number(x, K) in that subtraction".into(),
+            ));
         }
-        let meaning = if offset_weight(weight) == Some(1.0) { "one temperature" } else { "a difference" };
+        let meaning = if offset_weight(weight) == Some(1.0) {
+            "one temperature"
+        } else {
+            "a difference"
+        };
         (is_multiple && unit.kelvins()?.1 != target.kelvins()?.1).then(|| {
             let message = format!("a sum or multiple of temperatures is calculated in {unit}, and converted to {target} as {meaning}");
             (message, "choose the unit of the calculation with number(x, UNIT)".into())
         })
     }
 
-    fn step_before_conversion(&self, unit: &Unit, conversion: Conversion, target: &Unit) -> Option<Warning> {
-        let is_result_unit = |other: &Unit| other.with_difference(false) == unit.with_difference(false);
+    fn step_before_conversion(
+        &self,
+        unit: &Unit,
+        conversion: Conversion,
+        target: &Unit,
+    ) -> Option<Warning> {
+        let is_result_unit =
+            |other: &Unit| other.with_difference(false) == unit.with_difference(false);
         let is_rescaled = !resembles(conversion.factor(), 1.0);
         let step = if is_rescaled && self.summands.iter().any(|(_, unit)| is_result_unit(unit)) {
             "a constant without a unit is added"
-        } else if (is_rescaled || conversion.apply(0.0) != 0.0) && self.rounded_in.iter().any(is_result_unit) {
+        } else if (is_rescaled || conversion.apply(0.0) != 0.0)
+            && self.rounded_in.iter().any(is_result_unit)
+        {
             "the value is rounded"
         } else {
             return None;
         };
-        Some((format!("{step} in {unit}, before the conversion to {target}"), format!("convert first, with number(x, [{target}])")))
+        Some((
+            format!("{step} in {unit}, before the conversion to {target}"),
+            format!("convert first, with number(x, [{target}])"),
+        ))
     }
 }

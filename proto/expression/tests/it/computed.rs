@@ -1,9 +1,12 @@
 //! The expressions of computed tags: functions, units, quality and validation.
 
 use labkeeper_expression::{
-    CHAIN_MAX, Evaluation, Formula, FunctionSet, Input, Inputs, Rules, Statistic, Window, check_site, check_site_with,
+    CHAIN_MAX, Evaluation, Formula, FunctionSet, Input, Inputs, Rules, Statistic, Window,
+    check_site, check_site_with,
 };
-use labkeeper_model::site::{Access, ConditionSpec, DeviceSpec, DriverKind, SiteSpec, Source, TagSpec, ValueType};
+use labkeeper_model::site::{
+    Access, ConditionSpec, DeviceSpec, DriverKind, SiteSpec, Source, TagSpec, ValueType,
+};
 use labkeeper_model::{BadReason, Name, Quality, TagPath, UncertainReason, Value};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -18,22 +21,40 @@ const TAGS: [(&str, &str, f64, Quality); 10] = [
     ("volts", "mV", 500.0, Quality::Good),
     ("amps", "A", 4.0, Quality::Good),
     ("level", "l", 9.0, Quality::Good),
-    ("odd", "", 3.0, Quality::Uncertain(UncertainReason::OutOfRange)),
+    (
+        "odd",
+        "",
+        3.0,
+        Quality::Uncertain(UncertainReason::OutOfRange),
+    ),
     ("old", "", 1.0, Quality::Uncertain(UncertainReason::Stale)),
     ("lost", "", 1.0, Quality::Bad(BadReason::Timeout)),
 ];
 
-/// The values of [`TAGS`]. The computed tag `s/calc/rise` is 5 K, every mean is 10, and every rate is 0.5 per second.
+/// The values of [`TAGS`]. The computed tag `s/calc/rise` is 5 K, every mean is 10, and every rate
+/// is 0.5 per second.
 struct Readings;
 
 impl Inputs for Readings {
     fn input(&self, tag: &TagPath) -> Option<Input> {
-        let (_, unit, value, quality) = TAGS.into_iter().chain([("rise", "K", 5.0, Quality::Good)]).find(|row| row.0 == tag.tag())?;
-        Some(Input { value: Some(Value::F64(value)), unit: unit.to_owned(), quality, age: Duration::ZERO })
+        let (_, unit, value, quality) = TAGS
+            .into_iter()
+            .chain([("rise", "K", 5.0, Quality::Good)])
+            .find(|row| row.0 == tag.tag())?;
+        Some(Input {
+            value: Some(Value::F64(value)),
+            unit: unit.to_owned(),
+            quality,
+            age: Duration::ZERO,
+        })
     }
 
     fn window(&self, window: &Window) -> Result<f64, (BadReason, String)> {
-        Ok(if window.statistic == Statistic::Mean { 10.0 } else { 0.5 })
+        Ok(if window.statistic == Statistic::Mean {
+            10.0
+        } else {
+            0.5
+        })
     }
 }
 
@@ -42,27 +63,73 @@ fn name(text: &str) -> Name {
 }
 
 fn computed(expression: &str, unit: &str) -> TagSpec {
-    TagSpec { source: Source::Expression(expression.to_owned()), value_type: ValueType::F64, unit: unit.to_owned(), ..TagSpec::default() }
+    TagSpec {
+        source: Source::Expression(expression.to_owned()),
+        value_type: ValueType::F64,
+        unit: unit.to_owned(),
+        ..TagSpec::default()
+    }
 }
 
-/// Returns a site with [`TAGS`], the write-only tag `s/d/out`, the difference `s/calc/rise`, and these computed tags.
+/// Returns a site with [`TAGS`], the write-only tag `s/d/out`, the difference `s/calc/rise`, and
+/// these computed tags.
 fn site(more: Vec<(String, TagSpec)>) -> SiteSpec {
-    let tags = TAGS.into_iter().map(|(tag, unit, ..)| (name(tag), TagSpec { unit: unit.to_owned(), ..TagSpec::default() }));
-    let tags = tags.chain([(name("out"), TagSpec { access: Access::Write, ..TagSpec::default() })]).collect();
-    let device = DeviceSpec { segment: name("s"), tags, ..DeviceSpec::default() };
-    let tags = more.into_iter().map(|(tag, spec)| (name(&tag), spec)).chain([(name("rise"), computed("s/d/hot - s/d/cold", "K"))]);
-    let calc = DeviceSpec { segment: name("s"), driver: DriverKind::Computed, tags: tags.collect(), ..DeviceSpec::default() };
-    SiteSpec { devices: [(name("d"), device), (name("calc"), calc)].into(), ..SiteSpec::default() }
+    let tags = TAGS.into_iter().map(|(tag, unit, ..)| {
+        (
+            name(tag),
+            TagSpec {
+                unit: unit.to_owned(),
+                ..TagSpec::default()
+            },
+        )
+    });
+    let tags = tags
+        .chain([(
+            name("out"),
+            TagSpec {
+                access: Access::Write,
+                ..TagSpec::default()
+            },
+        )])
+        .collect();
+    let device = DeviceSpec {
+        segment: name("s"),
+        tags,
+        ..DeviceSpec::default()
+    };
+    let tags = more
+        .into_iter()
+        .map(|(tag, spec)| (name(&tag), spec))
+        .chain([(name("rise"), computed("s/d/hot - s/d/cold", "K"))]);
+    let calc = DeviceSpec {
+        segment: name("s"),
+        driver: DriverKind::Computed,
+        tags: tags.collect(),
+        ..DeviceSpec::default()
+    };
+    SiteSpec {
+        devices: [(name("d"), device), (name("calc"), calc)].into(),
+        ..SiteSpec::default()
+    }
 }
 
 fn eval(expression: &str, unit: &str) -> Evaluation {
-    Formula::new(&computed(expression, unit), &site(vec![])).expect(expression).eval(&Readings)
+    Formula::new(&computed(expression, unit), &site(vec![]))
+        .expect(expression)
+        .eval(&Readings)
 }
 
 /// Returns the problems of a site as one text.
 fn problems(site: &SiteSpec, functions: FunctionSet) -> String {
-    let rules = if functions == FunctionSet::Basic { Rules::Level3 } else { Rules::Level4 };
-    check_site_with(site, functions, rules).iter().map(ToString::to_string).collect()
+    let rules = if functions == FunctionSet::Basic {
+        Rules::Level3
+    } else {
+        Rules::Level4
+    };
+    check_site_with(site, functions, rules)
+        .iter()
+        .map(ToString::to_string)
+        .collect()
 }
 
 #[test]
@@ -88,10 +155,18 @@ fn results_are_converted_to_the_unit_of_the_tag() {
         ("rate(s/d/level, 1 h)", "l/min", 30.0),
         ("if(rate(s/d/hot, 5 min) > 29 K/min, 1, 0)", "", 1.0),
         ("number(s/d/volts, V) * number(s/d/amps, A)", "W", 2.0),
-        ("number(s/d/hot, K) + number(s/d/hot - s/d/cold, K)", "", 303.15),
+        (
+            "number(s/d/hot, K) + number(s/d/hot - s/d/cold, K)",
+            "",
+            303.15,
+        ),
         ("if(s/d/amps > 5 A, 1 V, s/d/volts)", "V", 0.5),
         ("if(s/d/amps > 5 A, s/d/hot, s/d/kelvin)", "K", 290.0),
-        ("table(s/d/volts, 1 V, -10 degC, 0.4, 50, 0.1, 90)", "K", 313.15),
+        (
+            "table(s/d/volts, 1 V, -10 degC, 0.4, 50, 0.1, 90)",
+            "K",
+            313.15,
+        ),
         ("1.02 * s/d/hot - 0.3", "K", 298.35),
         ("1.02 * s/d/kelvin", "degC", 22.65),
         ("1.02 * s/d/hot - s/d/cold", "K", 5.5),
@@ -103,7 +178,11 @@ fn results_are_converted_to_the_unit_of_the_tag() {
         ("s/d/hot + 2 W * 3 K/W", "degC", 31.0),
         ("(s/d/hot + s/d/kelvin) / 2", "K", 294.075),
         ("0.2 * s/d/kelvin + 0.8 * s/d/hot", "K", 296.52),
-        ("if(s/d/hot - s/calc/rise > s/d/kelvin - s/calc/rise, 1, 0)", "", 1.0),
+        (
+            "if(s/d/hot - s/calc/rise > s/d/kelvin - s/calc/rise, 1, 0)",
+            "",
+            1.0,
+        ),
         ("s/d/hot", "kK", 0.29815),
         ("s/d/volts * s/d/amps", "W", 2.0),
         ("s/d/volts / s/d/amps", "mohm", 125.0),
@@ -114,21 +193,38 @@ fn results_are_converted_to_the_unit_of_the_tag() {
         ("integral(s/d/volts * s/d/amps)", "mJ", 2_000.0),
         ("counter_rate(s/d/level, 1 h)", "l/min", 30.0),
         ("window_max(s/d/hot, 1 h)", "K", 273.65),
-        ("round(2.5) + round(1.26, 1) + round(149, -2) + floor(-0.5) + ceil(0.1)", "", 104.3),
+        (
+            "round(2.5) + round(1.26, 1) + round(149, -2) + floor(-0.5) + ceil(0.1)",
+            "",
+            104.3,
+        ),
         ("round(s/d/volts / 3)", "mV", 167.0),
         ("sin(30 deg) + cos(0) + tan(45 deg)", "", 2.5),
-        ("atan2(s/d/volts, 0.5 V) + asin(1) + acos(1) + atan(1)", "deg", 180.0),
+        (
+            "atan2(s/d/volts, 0.5 V) + asin(1) + acos(1) + atan(1)",
+            "deg",
+            180.0,
+        ),
         ("sqrt(16) + pow(2, 3) + log10(1000) + ln(exp(2))", "", 17.0),
     ] {
         let result = eval(expression, unit);
-        assert!(result.value.as_ref().is_some_and(|value| value.within(&Value::F64(expected), 1e-9)), "{expression}: {result:?}");
+        assert!(
+            result
+                .value
+                .as_ref()
+                .is_some_and(|value| value.within(&Value::F64(expected), 1e-9)),
+            "{expression}: {result:?}"
+        );
     }
 }
 
 #[test]
 fn undefined_result_is_bad_and_has_a_reason() {
     for (expression, reason) in [
-        ("sqrt(-1)", "sqrt has no result, because its argument is negative"),
+        (
+            "sqrt(-1)",
+            "sqrt has no result, because its argument is negative",
+        ),
         ("ln(0)", "ln has no result"),
         ("pow(-8, 0.5)", "pow has no result"),
         ("exp(1000)", "too large"),
@@ -136,8 +232,18 @@ fn undefined_result_is_bad_and_has_a_reason() {
         ("table(3, 1, 10, 2, 20)", "outside its range of 1 to 2"),
     ] {
         let result = eval(expression, "");
-        assert_eq!((&result.value, result.quality), (&None, Quality::Bad(BadReason::NoValue)), "{expression}");
-        assert!(result.reason.as_ref().is_some_and(|text| text.contains(reason)), "{result:?}");
+        assert_eq!(
+            (&result.value, result.quality),
+            (&None, Quality::Bad(BadReason::NoValue)),
+            "{expression}"
+        );
+        assert!(
+            result
+                .reason
+                .as_ref()
+                .is_some_and(|text| text.contains(reason)),
+            "{result:?}"
+        );
     }
 }
 
@@ -153,7 +259,11 @@ fn result_has_the_worst_quality_of_its_inputs_and_no_substitute_value() {
         ("if(good(s/d/lost), s/d/lost, 7)", Some(7.0), "good"),
     ] {
         let result = eval(expression, "");
-        assert_eq!((result.value, result.quality.as_str()), (value.map(Value::F64), quality), "{expression}");
+        assert_eq!(
+            (result.value, result.quality.as_str()),
+            (value.map(Value::F64), quality),
+            "{expression}"
+        );
     }
 }
 
@@ -164,7 +274,11 @@ fn invalid_computed_tag_is_refused_at_its_key() {
         ("s/d/out", "", "write-only"),
         ("s/d/hot", "bar", "cannot be converted to the tag's unit"),
         ("s/d/hot", "", "add unit = \"degC\""),
-        ("s/d/hot - 20 degC", "K", "may be a temperature or a temperature difference"),
+        (
+            "s/d/hot - 20 degC",
+            "K",
+            "may be a temperature or a temperature difference",
+        ),
         ("rate(s/d/hot, 1 min)", "K", "cannot be converted"),
         ("rate(s/d/hot, 1 min)", "bar/min", "cannot be converted"),
         ("s/d/volts * s/d/amps", "J", "cannot be converted"),
@@ -176,7 +290,11 @@ fn invalid_computed_tag_is_refused_at_its_key() {
         ("integral(s/d/amps, 1 h)", "Ah", "expected true or false"),
         ("log10(s/d/volts)", "", "number(x, UNIT)"),
         ("number(s/d/volts, A)", "", "are incompatible units"),
-        ("if(true, s/d/volts, s/d/amps)", "V", "are incompatible units"),
+        (
+            "if(true, s/d/volts, s/d/amps)",
+            "V",
+            "are incompatible units",
+        ),
         ("s/d/amps > 1", "", "add type = \"bool\""),
         ("mean(s/d/amps, 25 h)", "A", "from 1 s to 24 h"),
         ("mean(s/d/amps, 60)", "A", "from 1 s to 24 h"),
@@ -185,11 +303,23 @@ fn invalid_computed_tag_is_refused_at_its_key() {
         ("table(1, 0, 0, 2)", "", "pairs"),
         ("s/calc/x + 1 K", "K", "cycle: s/calc/x -> s/calc/x"),
     ] {
-        let text = problems(&site(vec![("x".into(), computed(expression, unit))]), FunctionSet::Stateless);
-        assert!(text.starts_with("devices.calc.tags.x.expr: ") && text.contains(expected), "{expression}: {text}");
+        let text = problems(
+            &site(vec![("x".into(), computed(expression, unit))]),
+            FunctionSet::Stateless,
+        );
+        assert!(
+            text.starts_with("devices.calc.tags.x.expr: ") && text.contains(expected),
+            "{expression}: {text}"
+        );
     }
-    let slow = TagSpec { poll: Some(Duration::from_secs(40)), ..computed("mean(s/d/amps, 1 min)", "A") };
-    assert!(problems(&site(vec![("x".into(), slow)]), FunctionSet::Stateless).contains("shorter than two polls"));
+    let slow = TagSpec {
+        poll: Some(Duration::from_secs(40)),
+        ..computed("mean(s/d/amps, 1 min)", "A")
+    };
+    assert!(
+        problems(&site(vec![("x".into(), slow)]), FunctionSet::Stateless)
+            .contains("shorter than two polls")
+    );
 }
 
 #[test]
@@ -214,34 +344,69 @@ fn surprising_result_has_a_warning_and_an_ordinary_one_has_none() {
     ] {
         let formula = Formula::new(&computed(expression, unit), &site(vec![])).expect(expression);
         let (message, _) = formula.warning().unwrap_or_default();
-        assert!(message.contains(expected) && message.is_empty() == expected.is_empty(), "{expression}: {message}");
+        assert!(
+            message.contains(expected) && message.is_empty() == expected.is_empty(),
+            "{expression}: {message}"
+        );
     }
 }
 
 #[test]
 fn subtracted_margin_is_right_in_kelvin_and_has_a_warning_when_another_tag_converts_it() {
-    assert!(eval("s/d/hot - s/d/margin", "K").value.expect("a value").within(&Value::F64(293.15), 1e-9));
-    let site = site(vec![("limit".into(), computed("s/d/hot - s/d/margin", "K"))]);
-    for (expression, unit, warns) in
-        [("s/calc/limit", "degC", true), ("number(s/calc/limit, degC)", "", true), ("s/calc/limit", "mK", false)]
-    {
-        assert_eq!(Formula::new(&computed(expression, unit), &site).expect(expression).warning().is_some(), warns, "{expression}");
+    assert!(
+        eval("s/d/hot - s/d/margin", "K")
+            .value
+            .expect("a value")
+            .within(&Value::F64(293.15), 1e-9)
+    );
+    let site = site(vec![(
+        "limit".into(),
+        computed("s/d/hot - s/d/margin", "K"),
+    )]);
+    for (expression, unit, warns) in [
+        ("s/calc/limit", "degC", true),
+        ("number(s/calc/limit, degC)", "", true),
+        ("s/calc/limit", "mK", false),
+    ] {
+        assert_eq!(
+            Formula::new(&computed(expression, unit), &site)
+                .expect(expression)
+                .warning()
+                .is_some(),
+            warns,
+            "{expression}"
+        );
     }
 }
 
 #[test]
 fn level_3_refuses_newer_expressions_with_its_own_texts() {
     for (expression, unit, expected) in [
-        ("s/d/volts * s/d/amps", "W", "mV times A is not a supported unit"),
-        ("1 / s/d/amps", "1/A", "dividing by A gives a unit that is not supported"),
+        (
+            "s/d/volts * s/d/amps",
+            "W",
+            "mV times A is not a supported unit",
+        ),
+        (
+            "1 / s/d/amps",
+            "1/A",
+            "dividing by A gives a unit that is not supported",
+        ),
         ("s/d/amps", "pA", "pA and A are incompatible units"),
-        ("s/d/hot + 5 K", "degC", "may be a temperature or a temperature difference"),
+        (
+            "s/d/hot + 5 K",
+            "degC",
+            "may be a temperature or a temperature difference",
+        ),
         ("sin(1)", "", "pow, if, number, table, mean or rate"),
         ("window_min(s/d/amps, 1 h)", "A", "there is no function"),
         ("integral(s/d/amps)", "Ah", "there is no function"),
     ] {
         let site = site(vec![("x".into(), computed(expression, unit))]);
-        let text: String = check_site_with(&site, FunctionSet::Stateless, Rules::Level3).iter().map(ToString::to_string).collect();
+        let text: String = check_site_with(&site, FunctionSet::Stateless, Rules::Level3)
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         assert!(text.contains(expected), "{expression}: {text}");
         assert_eq!(check_site(&site), [], "{expression}");
     }
@@ -249,15 +414,35 @@ fn level_3_refuses_newer_expressions_with_its_own_texts() {
 
 #[test]
 fn integral_must_be_recorded() {
-    let unrecorded = TagSpec { record: None, ..computed("integral(s/d/amps)", "Ah") };
-    assert!(problems(&site(vec![("x".into(), unrecorded)]), FunctionSet::Stateless).contains("must be recorded"));
+    let unrecorded = TagSpec {
+        record: None,
+        ..computed("integral(s/d/amps)", "Ah")
+    };
+    assert!(
+        problems(
+            &site(vec![("x".into(), unrecorded)]),
+            FunctionSet::Stateless
+        )
+        .contains("must be recorded")
+    );
 }
 
 #[test]
 fn chains_of_computed_tags_are_limited() {
     let chain = |length: usize| {
-        let link = |index: usize| if index == 0 { "s/d/amps".to_owned() } else { format!("s/calc/t{}", index - 1) };
-        check_site(&site((0..length).map(|index| (format!("t{index}"), computed(&link(index), "A"))).collect())).len()
+        let link = |index: usize| {
+            if index == 0 {
+                "s/d/amps".to_owned()
+            } else {
+                format!("s/calc/t{}", index - 1)
+            }
+        };
+        check_site(&site(
+            (0..length)
+                .map(|index| (format!("t{index}"), computed(&link(index), "A")))
+                .collect(),
+        ))
+        .len()
     };
     assert_eq!([chain(CHAIN_MAX), chain(CHAIN_MAX + 1)], [0, 1]);
 }
@@ -265,15 +450,27 @@ fn chains_of_computed_tags_are_limited() {
 #[test]
 fn conditions_get_the_new_functions_at_level_3_and_cannot_mistake_a_difference_for_a_temperature() {
     let check = |expr: &str, functions| {
-        let condition = ConditionSpec { expr: expr.to_owned(), description: String::new() };
-        problems(&SiteSpec { conditions: [(name("c"), condition)].into(), ..site(vec![]) }, functions)
+        let condition = ConditionSpec {
+            expr: expr.to_owned(),
+            description: String::new(),
+        };
+        problems(
+            &SiteSpec {
+                conditions: [(name("c"), condition)].into(),
+                ..site(vec![])
+            },
+            functions,
+        )
     };
     assert_eq!(check("sqrt(4) > 1", FunctionSet::Stateless), "");
     assert_eq!(
         check("sqrt(4) > 1", FunctionSet::Basic),
         "conditions.c.expr: there is no function \"sqrt\", at \"sqrt(4) > 1\"; use abs, min, max, between, good or age"
     );
-    assert!(check("mean(s/d/amps, 1 min) > 1", FunctionSet::Stateless).contains("only a computed tag can use mean"));
+    assert!(
+        check("mean(s/d/amps, 1 min) > 1", FunctionSet::Stateless)
+            .contains("only a computed tag can use mean")
+    );
     assert_eq!(check("s/calc/rise < 5 K", FunctionSet::Stateless), "");
     assert!(check("s/calc/rise < 5 degC", FunctionSet::Stateless).contains("different zeros"));
 }
@@ -282,16 +479,21 @@ fn conditions_get_the_new_functions_at_level_3_and_cannot_mistake_a_difference_f
 fn expression() -> impl Strategy<Value = String> {
     let leaf = "s/d/(hot|cold|kelvin|odd|old|lost)|s/calc/rise|-?[0-9]{1,3}( K)?|0|1e308|(mean|rate)\\(s/d/(hot|odd), [0-9] min\\)";
     leaf.prop_recursive(4, 16, 2, |inner| {
-        (0..8, inner.clone(), inner, "[-+*/]", "sqrt|exp|ln|log10|abs|round|sin|acos").prop_map(|(form, a, b, operator, function)| {
-            match form {
+        (
+            0..8,
+            inner.clone(),
+            inner,
+            "[-+*/]",
+            "sqrt|exp|ln|log10|abs|round|sin|acos",
+        )
+            .prop_map(|(form, a, b, operator, function)| match form {
                 0 => format!("{function}({a})"),
                 1 => format!("pow({a}, {b})"),
                 2 => format!("if({a} < {b}, {a}, {b})"),
                 3 => format!("number({a}, K)"),
                 4 => format!("table({a}, -5, 1, 30, 2)"),
                 _ => format!("({a} {operator} {b})"),
-            }
-        })
+            })
     })
 }
 

@@ -5,7 +5,8 @@ use labkeeper_model::{BadReason, Name, Quality, TagPath, UncertainReason, Value}
 use proptest::prelude::*;
 use std::time::Duration;
 
-/// Derives each tag's value, unit and quality from its path, so that generated expressions get inputs of every type and quality.
+/// Derives each tag's value, unit and quality from its path, so that generated expressions get
+/// inputs of every type and quality.
 struct SyntheticTags;
 
 impl SyntheticTags {
@@ -29,7 +30,12 @@ impl Inputs for SyntheticTags {
             "none" => return None,
             _ => Quality::Good,
         };
-        Some(Input { value: Some(Self::value(tag)), unit: unit(tag).into(), quality, age: Duration::MAX })
+        Some(Input {
+            value: Some(Self::value(tag)),
+            unit: unit(tag).into(),
+            quality,
+            age: Duration::MAX,
+        })
     }
 }
 
@@ -114,14 +120,33 @@ fn random_tokens() -> impl Strategy<Value = String> {
 
 /// Generates syntactically valid expressions that combine numbers and booleans.
 fn valid_expressions() -> impl Strategy<Value = String> {
-    let tag =
-        prop::sample::select(vec!["warm/good/x", "warm/bad/x", "warm/stale/x", "warm/odd/x", "warm/none/x", "warm/good/n", "21 degC", "3"]);
-    let number = (tag.clone(), prop::sample::select(vec!["+", "-", "*"]), 0..9u8)
+    let tag = prop::sample::select(vec![
+        "warm/good/x",
+        "warm/bad/x",
+        "warm/stale/x",
+        "warm/odd/x",
+        "warm/none/x",
+        "warm/good/n",
+        "21 degC",
+        "3",
+    ]);
+    let number = (
+        tag.clone(),
+        prop::sample::select(vec!["+", "-", "*"]),
+        0..9u8,
+    )
         .prop_map(|(tag, operator, n)| format!("{tag} {operator} {n}"))
         .boxed();
-    let number =
-        prop_oneof![tag.prop_map(str::to_owned), number.clone(), (number.clone(), number).prop_map(|(a, b)| format!("max({a}, {b})"))];
-    let leaf = (number.clone(), prop::sample::select(vec!["<", "<=", ">", ">=", "==", "!="]), number)
+    let number = prop_oneof![
+        tag.prop_map(str::to_owned),
+        number.clone(),
+        (number.clone(), number).prop_map(|(a, b)| format!("max({a}, {b})"))
+    ];
+    let leaf = (
+        number.clone(),
+        prop::sample::select(vec!["<", "<=", ">", ">=", "==", "!="]),
+        number,
+    )
         .prop_map(|(left, comparison, right)| format!("{left} {comparison} {right}"));
     let leaf = prop_oneof![
         leaf,
@@ -134,17 +159,25 @@ fn valid_expressions() -> impl Strategy<Value = String> {
     ];
     leaf.prop_recursive(4, 30, 3, |inner| {
         prop_oneof![
-            (inner.clone(), prop::sample::select(vec!["and", "or", "&&", "||"]), inner.clone())
+            (
+                inner.clone(),
+                prop::sample::select(vec!["and", "or", "&&", "||"]),
+                inner.clone()
+            )
                 .prop_map(|(a, operator, b)| format!("({a}) {operator} ({b})")),
             inner.prop_map(|a| format!("not ({a})")),
         ]
     })
 }
 
-/// Evaluates twice and asserts that the results are equal. Compares their debug output, because NaN is not equal to itself.
+/// Evaluates twice and asserts that the results are equal. Compares their debug output, because NaN
+/// is not equal to itself.
 fn evaluate(expression: &Expression) -> String {
     let first_result = format!("{:?}", expression.eval(&SyntheticTags));
-    assert_eq!(first_result, format!("{:?}", expression.eval(&SyntheticTags)));
+    assert_eq!(
+        first_result,
+        format!("{:?}", expression.eval(&SyntheticTags))
+    );
     first_result
 }
 
@@ -165,7 +198,8 @@ proptest! {
             evaluate(&expression);
             drop(expression.check(&SyntheticTags));
             if let Ok(checked) = Expression::condition(&text, &SyntheticTags) {
-                // An expression that passed the type checker never has a type or unit error during evaluation.
+                // An expression that passed the type checker never has a type or unit error during
+                // evaluation.
                 let reason = checked.eval(&SyntheticTags).reason.unwrap_or_default();
                 prop_assert!(
                     !["an operand must be", "different types", "incompatible units", "was not resolved"]
@@ -207,5 +241,11 @@ proptest! {
 #[test]
 fn long_chain_is_evaluated() {
     let text = vec!["plain/good/b"; NODES_MAX / 2].join(" or ");
-    assert_eq!(Expression::parse(&text).expect("within the bounds").eval(&SyntheticTags).as_bool(), Some(true));
+    assert_eq!(
+        Expression::parse(&text)
+            .expect("within the bounds")
+            .eval(&SyntheticTags)
+            .as_bool(),
+        Some(true)
+    );
 }

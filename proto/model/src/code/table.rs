@@ -1,9 +1,12 @@
-//! The number, name, summary and remedy of every error code. [`ErrorCode`] and the error reference are generated from this list.
+//! The number, name, summary and remedy of every error code. [`ErrorCode`] and the error reference
+//! are generated from this list.
 //!
-//! The state machine stores the summaries of `Expired`, `WriteFailed`, `VerifyFailed` and `OutcomeUnknown`, so changing them would make
-//! replicas diverge. Golden files and the tests of released versions contain the remedies of `WriteFailed` and `OutOfLimits`.
+//! The state machine stores the summaries of `Expired`, `WriteFailed`, `VerifyFailed` and
+//! `OutcomeUnknown`, so changing them would make replicas diverge. Golden files and the tests of
+//! released versions contain the remedies of `WriteFailed` and `OutOfLimits`.
 
-/// Defines [`ErrorCode`] and [`TABLE`] from entries of the form `Variant = number, name, summary, remedy;`.
+/// Defines [`ErrorCode`] and [`TABLE`] from entries of the form
+/// `Variant = number, name, summary, remedy;`.
 macro_rules! error_codes {
     ($($variant:ident = $number:literal, $name:literal, $summary:literal, $remedy:literal;)+) => {
         /// A stable error code, printed as `LAB3005`.

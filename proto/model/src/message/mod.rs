@@ -6,7 +6,8 @@
 //!                                                     └─► level3.txt    the wording of versions 0.1 to 0.3, stored below level 4
 //! ```
 //!
-//! A message is either an id with arguments, or a plain text such as a device's error. Nothing in a plain text is ever interpreted.
+//! A message is either an id with arguments, or a plain text such as a device's error. Nothing in a
+//! plain text is ever interpreted.
 
 pub mod catalog;
 mod term;
@@ -50,8 +51,9 @@ macro_rules! text_arguments {
 /// An entry of the [`catalog`] that takes `N` arguments.
 pub struct Id<const N: usize>(Entry<'static>);
 
-/// A text for users. It dereferences to its current wording, which must never enter the replicated state: combine messages with
-/// [`msg!`](crate::msg) or [`joined!`](crate::joined), and not with `format!`.
+/// A text for users. It dereferences to its current wording, which must never enter the replicated
+/// state: combine messages with [`msg!`](crate::msg) or [`joined!`](crate::joined), and not with
+/// `format!`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Message {
     /// The current wording.
@@ -68,29 +70,53 @@ impl Message {
     }
 
     fn with_id(entry: &Entry<'_>, arguments: &[Self]) -> Self {
-        Self { text: entry.fill(arguments), term: Some(term::write(entry.id, arguments).into()) }
+        Self {
+            text: entry.fill(arguments),
+            term: Some(term::write(entry.id, arguments).into()),
+        }
     }
 
     /// Concatenates messages. The result is a plain text if all parts are.
     #[must_use]
     pub fn concat(parts: impl IntoIterator<Item = Self>) -> Self {
-        let parts: Vec<Self> = parts.into_iter().filter(|part| !part.as_stored().is_empty()).collect();
-        let term = parts.iter().any(Self::has_id).then(|| term::write(CONCAT, &parts).into());
-        Self { text: parts.iter().map(Self::as_str).collect(), term }
+        let parts: Vec<Self> = parts
+            .into_iter()
+            .filter(|part| !part.as_stored().is_empty())
+            .collect();
+        let term = parts
+            .iter()
+            .any(Self::has_id)
+            .then(|| term::write(CONCAT, &parts).into());
+        Self {
+            text: parts.iter().map(Self::as_str).collect(),
+            term,
+        }
     }
 
     /// Concatenates messages, with a separator between them.
     #[must_use]
     pub fn join(parts: impl IntoIterator<Item = Self>, separator: impl Argument) -> Self {
-        Self::concat(parts.into_iter().flat_map(|part| [separator.to_message(), part]).skip(1))
+        Self::concat(
+            parts
+                .into_iter()
+                .flat_map(|part| [separator.to_message(), part])
+                .skip(1),
+        )
     }
 
-    /// Restores a message from the results of [`Message::as_stored`] and [`Message::has_id`]. A malformed id is kept as a plain text.
+    /// Restores a message from the results of [`Message::as_stored`] and [`Message::has_id`]. A
+    /// malformed id is kept as a plain text.
     #[must_use]
     pub fn from_stored(stored: String, has_id: bool) -> Self {
-        let text = has_id.then(|| Term::parse(&stored)).flatten().map(|term| Wording::Current.render(&term));
+        let text = has_id
+            .then(|| Term::parse(&stored))
+            .flatten()
+            .map(|term| Wording::Current.render(&term));
         match text {
-            Some(text) => Self { text, term: Some(stored.into()) },
+            Some(text) => Self {
+                text,
+                term: Some(stored.into()),
+            },
             None => stored.into(),
         }
     }
@@ -101,7 +127,8 @@ impl Message {
         self.term.as_deref().unwrap_or(&self.text)
     }
 
-    /// Returns whether the message has an id. This is stored beside the message, so that no text can be taken for an id.
+    /// Returns whether the message has an id. This is stored beside the message, so that no text
+    /// can be taken for an id.
     #[must_use]
     pub const fn has_id(&self) -> bool {
         self.term.is_some()
@@ -116,19 +143,26 @@ impl Message {
     /// Returns the message in one of its wordings.
     #[must_use]
     pub fn worded(&self, wording: Wording) -> String {
-        self.term.as_deref().and_then(Term::parse).map_or_else(|| self.text.clone(), |term| wording.render(&term))
+        self.term
+            .as_deref()
+            .and_then(Term::parse)
+            .map_or_else(|| self.text.clone(), |term| wording.render(&term))
     }
 
-    /// Shortens the last arguments until the stored form has at most `len_max` bytes. A plain text is returned unchanged.
+    /// Shortens the last arguments until the stored form has at most `len_max` bytes. A plain text
+    /// is returned unchanged.
     #[must_use]
     pub fn with_arguments_cut_to(self, len_max: usize) -> Self {
         let too_long = self.term.as_deref().filter(|term| term.len() > len_max);
-        let cut = too_long.and_then(Term::parse).map(|term| term.write_within(len_max));
+        let cut = too_long
+            .and_then(Term::parse)
+            .map(|term| term.write_within(len_max));
         cut.map_or(self, |cut| Self::from_stored(cut, true))
     }
 }
 
-/// A value that can be an argument of a message. A type whose description has words returns them as a message with an id.
+/// A value that can be an argument of a message. A type whose description has words returns them as
+/// a message with an id.
 pub trait Argument {
     fn to_message(&self) -> Message;
 }
@@ -152,10 +186,34 @@ impl Argument for Duration {
 }
 
 text_arguments!(str, String, u8, u16, u32, u64, u128, usize, i32, i64, f64);
-text_arguments!(crate::AlarmId, crate::CommandId, crate::CommandState, crate::ErrorCode, crate::Name, crate::Scope, crate::TagPath);
-text_arguments!(crate::Epoch, crate::NodeId, crate::Revision, crate::SessionId, crate::Value);
-text_arguments!(crate::access::CredentialId, crate::access::Grant, crate::access::Permission);
-text_arguments!(crate::site::Fencing, crate::site::Register, crate::site::Source, crate::site::TakeoverTime, crate::site::ValueType);
+text_arguments!(
+    crate::AlarmId,
+    crate::CommandId,
+    crate::CommandState,
+    crate::ErrorCode,
+    crate::Name,
+    crate::Scope,
+    crate::TagPath
+);
+text_arguments!(
+    crate::Epoch,
+    crate::NodeId,
+    crate::Revision,
+    crate::SessionId,
+    crate::Value
+);
+text_arguments!(
+    crate::access::CredentialId,
+    crate::access::Grant,
+    crate::access::Permission
+);
+text_arguments!(
+    crate::site::Fencing,
+    crate::site::Register,
+    crate::site::Source,
+    crate::site::TakeoverTime,
+    crate::site::ValueType
+);
 
 impl From<String> for Message {
     fn from(text: String) -> Self {

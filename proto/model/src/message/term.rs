@@ -1,17 +1,21 @@
-//! The stored form of a message with an id: `invalid_value("a/b/c", "7", value_out_of_limits("0", "5"))`.
+//! The stored form of a message with an id: `invalid_value("a/b/c", "7", value_out_of_limits("0",
+//! "5"))`.
 //!
-//! A text is always in quotes, with a backslash before `"` and `\`, and with `\n` for a line break. It therefore cannot end its argument or
-//! start an id. This syntax is part of the replicated state, and must not change.
+//! A text is always in quotes, with a backslash before `"` and `\`, and with `\n` for a line break.
+//! It therefore cannot end its argument or start an id. This syntax is part of the replicated
+//! state, and must not change.
 
 use super::Message;
 use std::borrow::Cow;
 
 /// The id whose arguments are concatenated.
 pub(super) const CONCAT: &str = "concat";
-/// Bounds the recursion on damaged data. The deepest real message has ten named conditions within five other messages.
+/// Bounds the recursion on damaged data. The deepest real message has ten named conditions within
+/// five other messages.
 const DEPTH_MAX: usize = 64;
 const ELLIPSIS: &str = "...";
-/// The bytes by which each attempt to shorten a term differs. One id with its punctuation is about that long.
+/// The bytes by which each attempt to shorten a term differs. One id with its punctuation is about
+/// that long.
 const SHORTENING_STEP: usize = 24;
 
 /// A parsed message.
@@ -22,7 +26,13 @@ pub(super) enum Term<'a> {
 
 /// Writes an id with its arguments.
 pub(super) fn write(id: &str, arguments: &[Message]) -> String {
-    let argument = |argument: &Message| if argument.has_id() { argument.as_stored().to_owned() } else { quote(argument.as_stored()) };
+    let argument = |argument: &Message| {
+        if argument.has_id() {
+            argument.as_stored().to_owned()
+        } else {
+            quote(argument.as_stored())
+        }
+    };
     call(id, &arguments.iter().map(argument).collect::<Vec<_>>())
 }
 
@@ -32,7 +42,12 @@ pub(super) fn call(id: &str, arguments: &[String]) -> String {
 }
 
 pub(super) fn quote(text: &str) -> String {
-    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
+    format!(
+        "\"{}\"",
+        text.replace('\\', "\\\\")
+            .replace('"', "\\\"")
+            .replace('\n', "\\n")
+    )
 }
 
 /// Removes a quoted text from the start of `rest`.
@@ -43,7 +58,11 @@ pub(super) fn take_quoted<'a>(rest: &mut &'a str) -> Option<Cow<'a, str>> {
         let (plain, after) = rest.split_at(rest.find(['"', '\\'])?);
         if let Some(after) = after.strip_prefix('"') {
             *rest = after;
-            return Some(if text.is_empty() { plain.into() } else { (text + plain).into() });
+            return Some(if text.is_empty() {
+                plain.into()
+            } else {
+                (text + plain).into()
+            });
         }
         text.push_str(plain);
         text.push_str(match after.get(1..2)? {
@@ -77,18 +96,30 @@ impl<'a> Term<'a> {
         Some(Self::Id(id, arguments))
     }
 
-    /// Writes the term in at most `len_max` bytes, if its ids alone fit. The end of a text or a concatenation is replaced by an ellipsis.
+    /// Writes the term in at most `len_max` bytes, if its ids alone fit. The end of a text or a
+    /// concatenation is replaced by an ellipsis.
     pub(super) fn write_within(&self, len_max: usize) -> String {
-        let mut attempts = (0..=len_max).rev().step_by(SHORTENING_STEP).map(|mut room| self.write_cut(&mut room));
-        attempts.find(|written| written.len() <= len_max).unwrap_or_else(|| self.write_cut(&mut 0))
+        let mut attempts = (0..=len_max)
+            .rev()
+            .step_by(SHORTENING_STEP)
+            .map(|mut room| self.write_cut(&mut room));
+        attempts
+            .find(|written| written.len() <= len_max)
+            .unwrap_or_else(|| self.write_cut(&mut 0))
     }
 
     /// Writes the term, and cuts it where `room` bytes are used up.
     fn write_cut(&self, room: &mut usize) -> String {
         match self {
             Self::Text(text) => {
-                let end = (0..=text.len().min(*room)).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0);
-                let written = quote(&if end < text.len() { format!("{}{ELLIPSIS}", &text[..end]) } else { text.to_string() });
+                let end = (0..=text.len().min(*room))
+                    .rfind(|at| text.is_char_boundary(*at))
+                    .unwrap_or(0);
+                let written = quote(&if end < text.len() {
+                    format!("{}{ELLIPSIS}", &text[..end])
+                } else {
+                    text.to_string()
+                });
                 *room = room.saturating_sub(written.len());
                 written
             }

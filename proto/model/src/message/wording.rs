@@ -13,13 +13,15 @@ use std::sync::LazyLock;
 pub enum Wording {
     /// The catalog, which any version may change.
     Current,
-    /// The wording with which an id was introduced. The audit chain hashes it, so clients verify the chain without knowing any id.
+    /// The wording with which an id was introduced. The audit chain hashes it, so clients verify
+    /// the chain without knowing any id.
     Pinned,
     /// The wording of versions 0.1 to 0.3, which the state stores below feature level 4.
     Level3,
 }
 
-/// The template of an id. `{name}` stands for the argument of that parameter. All other braces are text.
+/// The template of an id. `{name}` stands for the argument of that parameter. All other braces are
+/// text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'a> {
     pub id: &'a str,
@@ -30,8 +32,11 @@ pub struct Entry<'a> {
 /// The parameters and the template of each id.
 type Table = BTreeMap<&'static str, (Vec<&'static str>, Cow<'static, str>)>;
 
-static CURRENT: LazyLock<Table> =
-    LazyLock::new(|| catalog::entries().map(|entry| (entry.id, (entry.parameters.to_vec(), entry.template.into()))).collect());
+static CURRENT: LazyLock<Table> = LazyLock::new(|| {
+    catalog::entries()
+        .map(|entry| (entry.id, (entry.parameters.to_vec(), entry.template.into())))
+        .collect()
+});
 static PINNED: LazyLock<Table> = LazyLock::new(|| read(include_str!("pinned.txt")));
 /// Has only the templates that differ from the pinned ones.
 static LEVEL_3: LazyLock<Table> = LazyLock::new(|| read(include_str!("level3.txt")));
@@ -41,7 +46,13 @@ fn read(file: &'static str) -> Table {
     let row = |line: &'static str| {
         let (id, rest) = line.split_once('(').filter(|_| !line.starts_with('#'))?;
         let (parameters, mut template) = rest.split_once(") ")?;
-        Some((id, (parameters.split_terminator(", ").collect(), term::take_quoted(&mut template)?)))
+        Some((
+            id,
+            (
+                parameters.split_terminator(", ").collect(),
+                term::take_quoted(&mut template)?,
+            ),
+        ))
     };
     file.lines().filter_map(row).collect()
 }
@@ -53,18 +64,33 @@ impl Wording {
         let (id, (parameters, template)) = match self {
             Self::Current => CURRENT.get_key_value(id),
             Self::Pinned => PINNED.get_key_value(id),
-            Self::Level3 => LEVEL_3.get_key_value(id).or_else(|| PINNED.get_key_value(id)),
+            Self::Level3 => LEVEL_3
+                .get_key_value(id)
+                .or_else(|| PINNED.get_key_value(id)),
         }?;
-        Some(Entry { id, parameters, template })
+        Some(Entry {
+            id,
+            parameters,
+            template,
+        })
     }
 
     /// Words a message. An unknown id is shown as its words, followed by its arguments.
     pub(super) fn render(self, term: &Term<'_>) -> String {
         let (id, arguments) = match term {
             Term::Text(text) => return text.to_string(),
-            Term::Id(id, arguments) => (*id, arguments.iter().map(|argument| self.render(argument)).collect::<Vec<_>>()),
+            Term::Id(id, arguments) => (
+                *id,
+                arguments
+                    .iter()
+                    .map(|argument| self.render(argument))
+                    .collect::<Vec<_>>(),
+            ),
         };
-        match self.entry(id).filter(|entry| entry.parameters.len() == arguments.len()) {
+        match self
+            .entry(id)
+            .filter(|entry| entry.parameters.len() == arguments.len())
+        {
             Some(entry) => entry.fill(&arguments),
             None if id == CONCAT => arguments.concat(),
             None if arguments.is_empty() => id.replace('_', " "),
@@ -80,7 +106,10 @@ impl Entry<'_> {
         let mut text = pieces.next().unwrap_or_default().to_owned();
         for piece in pieces {
             let placeholder = piece.split_once('}').and_then(|(name, after)| {
-                let index = self.parameters.iter().position(|parameter| *parameter == name)?;
+                let index = self
+                    .parameters
+                    .iter()
+                    .position(|parameter| *parameter == name)?;
                 Some([&**arguments.get(index)?, after])
             });
             text.extend(placeholder.unwrap_or(["{", piece]));
@@ -92,6 +121,12 @@ impl Entry<'_> {
 /// Formats a line of `pinned.txt`.
 impl fmt::Display for Entry<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}({}) {}", self.id, self.parameters.join(", "), term::quote(self.template))
+        write!(
+            f,
+            "{}({}) {}",
+            self.id,
+            self.parameters.join(", "),
+            term::quote(self.template)
+        )
     }
 }

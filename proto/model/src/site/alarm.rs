@@ -11,7 +11,8 @@ use std::time::Duration;
 /// The condition on a tag's reading that raises an alarm.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AlarmKind {
-    /// The value is beyond a limit, in the tag's unit. At least one limit is configured. The outer limits are more severe.
+    /// The value is beyond a limit, in the tag's unit. At least one limit is configured. The outer
+    /// limits are more severe.
     Levels(Levels),
     /// The value differs by more than `limit` from another tag, or from the tag's own setpoint.
     Deviation {
@@ -49,17 +50,50 @@ pub enum AlarmKind {
 
 impl AlarmKind {
     /// The alarm types of a site file. Each of the four single limits has its own keyword.
-    pub const KEYWORDS: [&'static str; 12] =
-        ["hihi", "hi", "lo", "lolo", "levels", "deviation", "rate", "equals", "changed", "discrepancy", "stale", "expression"];
+    pub const KEYWORDS: [&'static str; 12] = [
+        "hihi",
+        "hi",
+        "lo",
+        "lolo",
+        "levels",
+        "deviation",
+        "rate",
+        "equals",
+        "changed",
+        "discrepancy",
+        "stale",
+        "expression",
+    ];
 
-    /// Returns the alarm type in a site file. A single limit has its own keyword, and several limits are `levels`.
+    /// Returns the alarm type in a site file. A single limit has its own keyword, and several
+    /// limits are `levels`.
     #[must_use]
     pub const fn keyword(&self) -> &'static str {
         match self {
-            Self::Levels(Levels { lolo: None, lo: None, hi: None, hihi: Some(_) }) => "hihi",
-            Self::Levels(Levels { lolo: None, lo: None, hi: Some(_), hihi: None }) => "hi",
-            Self::Levels(Levels { lolo: None, lo: Some(_), hi: None, hihi: None }) => "lo",
-            Self::Levels(Levels { lolo: Some(_), lo: None, hi: None, hihi: None }) => "lolo",
+            Self::Levels(Levels {
+                lolo: None,
+                lo: None,
+                hi: None,
+                hihi: Some(_),
+            }) => "hihi",
+            Self::Levels(Levels {
+                lolo: None,
+                lo: None,
+                hi: Some(_),
+                hihi: None,
+            }) => "hi",
+            Self::Levels(Levels {
+                lolo: None,
+                lo: Some(_),
+                hi: None,
+                hihi: None,
+            }) => "lo",
+            Self::Levels(Levels {
+                lolo: Some(_),
+                lo: None,
+                hi: None,
+                hihi: None,
+            }) => "lolo",
             Self::Levels(_) => "levels",
             Self::Deviation { .. } => "deviation",
             Self::Rate { .. } => "rate",
@@ -73,7 +107,8 @@ impl AlarmKind {
 }
 
 keys! {
-    /// Alarm limits in the tag's unit. The configured limits satisfy `lolo` <= `lo` < `hi` <= `hihi`.
+    /// Alarm limits in the tag's unit. The configured limits satisfy `lolo` <= `lo` < `hi` <=
+    /// `hihi`.
     #[derive(Clone, Copy, Debug, PartialEq)]
     pub struct Levels in pub(super) LEVELS {
         /// The outer low limit of a `levels` alarm, at most `lo`.
@@ -148,21 +183,26 @@ keys! {
         /// The last part of the alarm's name. It is unique within the tag.
         pub name: Name = Name::new("alarm").expect("a name") => "name": name().required("\"high\""),
         pub kind: AlarmKind = AlarmKind::Levels(Levels::default()) => "..": trigger::kind_of_alarm(),
-        /// How urgently an operator must respond. A `diagnostic` alarm is only recorded in the journal.
+        /// How urgently an operator must respond. A `diagnostic` alarm is only recorded in the
+        /// journal.
         pub priority: Priority = Priority::Medium => "priority": keyword(&Priority::ALL).required("\"high\""),
-        /// How far the value must return past a limit before the alarm clears. It is in the tag's unit, or in units per second for a rate.
-        /// It applies to each limit separately.
+        /// How far the value must return past a limit before the alarm clears. It is in the tag's
+        /// unit, or in units per second for a rate. It applies to each limit separately.
         pub deadband: f64 => "deadband": number().not_negative().omitted_if_zero(),
-        /// How long the condition must last before the alarm is raised. Use it to ignore brief conditions.
+        /// How long the condition must last before the alarm is raised. Use it to ignore brief
+        /// conditions.
         pub on_delay: Duration => "on_delay": duration().at_most(DELAY_MAX),
-        /// How long the condition must be absent before the alarm clears. Use it to keep brief conditions visible, and against chatter.
+        /// How long the condition must be absent before the alarm clears. Use it to keep brief
+        /// conditions visible, and against chatter.
         pub off_delay: Duration => "off_delay": duration().at_most(DELAY_MAX),
         /// One of the [alarm classes](alarms.md#alarm-classes). Default: the default class
         pub class: Option<Name> => "class": name(),
         pub guidance: Guidance => "..": group(&GUIDANCE),
-        /// The time after an acknowledgement at which an alarm that is still active is announced again. Default: never
+        /// The time after an acknowledgement at which an alarm that is still active is announced
+        /// again. Default: never
         pub re_alarm: Option<Duration> => "re_alarm": duration().between(RE_ALARM_MIN, DELAY_MAX),
-        /// The alarm is suppressed by design while this [expression](expressions.md) is true. Default: never
+        /// The alarm is suppressed by design while this [expression](expressions.md) is true.
+        /// Default: never
         pub suppress_when: Option<String> => "suppress_when": text(),
     }
 }

@@ -1,7 +1,7 @@
 //! The configuration of an array tag, such as a spectrum, a trace or an image.
 //!
-//! The samples of an array tag are strings that summarize the array. The array itself stays in the owner's memory, so [`crate::Value`] has
-//! no variant for it.
+//! The samples of an array tag are strings that summarize the array. The array itself stays in the
+//! owner's memory, so [`crate::Value`] has no variant for it.
 
 use super::keys::kinds::*;
 use super::{DriverKind, ValueType, WordOrder};
@@ -23,8 +23,18 @@ pub enum ElementType {
 }
 
 impl ElementType {
-    pub const ALL: [Self; 10] =
-        [Self::U8, Self::I8, Self::U16, Self::I16, Self::U32, Self::I32, Self::U64, Self::I64, Self::F32, Self::F64];
+    pub const ALL: [Self; 10] = [
+        Self::U8,
+        Self::I8,
+        Self::U16,
+        Self::I16,
+        Self::U32,
+        Self::I32,
+        Self::U64,
+        Self::I64,
+        Self::F32,
+        Self::F64,
+    ];
 
     /// Returns the name that site files and the API use.
     #[must_use]
@@ -45,7 +55,9 @@ impl ElementType {
 
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|element| element.as_str() == text)
+        Self::ALL
+            .into_iter()
+            .find(|element| element.as_str() == text)
     }
 
     /// Returns the size of one element in bytes.
@@ -66,8 +78,8 @@ keys! {
     pub struct ArraySpec in pub(super) ARRAY {
         /// The array tag of the same device that holds the x values.
         pub x: Option<Name> => "x": name(),
-        /// For a line instrument, the byte order of its binary block: `big` or `little`. Without it, the response is a comma-separated
-        /// list.
+        /// For a line instrument, the byte order of its binary block: `big` or `little`. Without
+        /// it, the response is a comma-separated list.
         pub block: Option<WordOrder> => "block": keyword(WordOrder::KEYWORDS).valid_for(DriverKind::is_line),
         /// `None` lets a Python driver choose the type with each reading.
         pub element: Option<ElementType>,
@@ -75,13 +87,17 @@ keys! {
 }
 
 impl ArraySpec {
-    /// The type of an array tag's samples. It fits the summary of an array with four dimensions of ten digits each.
+    /// The type of an array tag's samples. It fits the summary of an array with four dimensions of
+    /// ten digits each.
     pub const SUMMARY_TYPE: ValueType = ValueType::Text(64);
 
     /// Returns the tag's `type` in a site file: `array`, or `array(u16)`.
     #[must_use]
     pub fn type_name(&self) -> String {
-        self.element.map_or_else(|| "array".to_owned(), |element| format!("array({})", element.as_str()))
+        self.element.map_or_else(
+            || "array".to_owned(),
+            |element| format!("array({})", element.as_str()),
+        )
     }
 
     /// Parses the result of [`Self::type_name`].
@@ -89,8 +105,13 @@ impl ArraySpec {
     pub fn parse_type(text: &str) -> Option<Self> {
         let element = match text.strip_prefix("array")? {
             "" => None,
-            rest => Some(ElementType::parse(rest.strip_prefix('(')?.strip_suffix(')')?)?),
+            rest => Some(ElementType::parse(
+                rest.strip_prefix('(')?.strip_suffix(')')?,
+            )?),
         };
-        Some(Self { element, ..Self::default() })
+        Some(Self {
+            element,
+            ..Self::default()
+        })
     }
 }

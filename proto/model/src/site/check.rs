@@ -1,6 +1,7 @@
 //! Static validation of a site configuration. It needs no device, file or network.
 //!
-//! Each problem names its configuration key, so that a caller that read the configuration from a file can point to the line.
+//! Each problem names its configuration key, so that a caller that read the configuration from a
+//! file can point to the line.
 
 pub(super) mod alarm;
 mod array;
@@ -65,22 +66,27 @@ impl Argument for Problem {
 
 /// Minimum poll interval: the fastest rate that the scheduler and a local device can sustain.
 pub(crate) const POLL_MIN: Duration = Duration::from_millis(10);
-/// Maximum poll interval and timeout. A value older than an hour is not live, and a longer wait is a mistake.
+/// Maximum poll interval and timeout. A value older than an hour is not live, and a longer wait is
+/// a mistake.
 pub(crate) const INTERVAL_MAX: Duration = Duration::from_secs(3600);
-/// Minimum failback delay. If it were shorter than two lease renewals, a flapping node would interrupt control of its devices each time it
-/// came back.
+/// Minimum failback delay. If it were shorter than two lease renewals, a flapping node would
+/// interrupt control of its devices each time it came back.
 pub(crate) const FAILBACK_MIN: Duration = Duration::from_secs(1);
-/// Maximum number of devices in a site. It is ten times the design target and catches a runaway configuration generator.
+/// Maximum number of devices in a site. It is ten times the design target and catches a runaway
+/// configuration generator.
 const DEVICES_MAX: usize = 10_000;
-/// Maximum number of tags in a site. It is ten times the design target. A snapshot with that many tags stays under 50 MB.
+/// Maximum number of tags in a site. It is ten times the design target. A snapshot with that many
+/// tags stays under 50 MB.
 pub const TAGS_MAX: usize = 100_000;
 
 /// Whether several devices may have the same address and unit id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnitSharing {
-    /// Devices may not share an address and unit id. This is the rule at feature level 1, where all nodes must apply it in the same way.
+    /// Devices may not share an address and unit id. This is the rule at feature level 1, where all
+    /// nodes must apply it in the same way.
     Exclusive,
-    /// Devices may share an address and unit id if they are in the same segment and no register bit has two writers.
+    /// Devices may share an address and unit id if they are in the same segment and no register bit
+    /// has two writers.
     Shared,
 }
 
@@ -90,35 +96,60 @@ pub fn check(site: &SiteSpec) -> Vec<Problem> {
     check_with(site, UnitSharing::Shared, true)
 }
 
-/// Like [`check`], with the rules that depend on the feature level. With `has_stops`, a stop action can replace a safe value, an OPC UA
-/// method can have a timeout, and Python drivers can share a link. All of these came with level 4.
+/// Like [`check`], with the rules that depend on the feature level. With `has_stops`, a stop action
+/// can replace a safe value, an OPC UA method can have a timeout, and Python drivers can share a
+/// link. All of these came with level 4.
 #[must_use]
 pub fn check_with(site: &SiteSpec, sharing: UnitSharing, has_stops: bool) -> Vec<Problem> {
     let mut findings = Findings::default();
-    (findings.allows_method_timeouts, findings.allows_shared_links) = (has_stops, has_stops);
+    (
+        findings.allows_method_timeouts,
+        findings.allows_shared_links,
+    ) = (has_stops, has_stops);
     findings.check_text_len("site", "name", &site.name);
     display::check_timezone(&mut findings, &site.timezone);
-    if let Some(failback) = site.failback.filter(|f| *f < FAILBACK_MIN || *f > INTERVAL_MAX) {
+    if let Some(failback) = site
+        .failback
+        .filter(|f| *f < FAILBACK_MIN || *f > INTERVAL_MAX)
+    {
         let message = msg!(not_between, failback, FAILBACK_MIN, INTERVAL_MAX);
-        findings.error(&["site", "failback"], message, msg!(choose_time_in_range_or_off));
+        findings.error(
+            &["site", "failback"],
+            message,
+            msg!(choose_time_in_range_or_off),
+        );
     }
     if site.devices.len() > DEVICES_MAX {
-        findings.error(&["devices"], msg!(too_many_devices, site.devices.len(), DEVICES_MAX), msg!(split_site));
+        findings.error(
+            &["devices"],
+            msg!(too_many_devices, site.devices.len(), DEVICES_MAX),
+            msg!(split_site),
+        );
     }
     let tags: usize = site.devices.values().map(|d| d.tags.len()).sum();
     if tags > TAGS_MAX {
-        findings.error(&["devices"], msg!(too_many_tags, tags, TAGS_MAX), msg!(split_site));
+        findings.error(
+            &["devices"],
+            msg!(too_many_tags, tags, TAGS_MAX),
+            msg!(split_site),
+        );
     }
     for (name, segment) in &site.segments {
         findings.within(&["segments", name.as_str()], |f| {
             f.check_text_len("description", "", &segment.description);
             if safeguards::RESERVED.contains(&name.as_str()) {
-                f.error(&[], msg!(name_is_reserved_for_system_alarms), msg!(choose_another_name));
+                f.error(
+                    &[],
+                    msg!(name_is_reserved_for_system_alarms),
+                    msg!(choose_another_name),
+                );
             }
         });
     }
     for (name, device) in &site.devices {
-        findings.within(&["devices", name.as_str()], |f| check_device(f, site, name, device));
+        findings.within(&["devices", name.as_str()], |f| {
+            check_device(f, site, name, device)
+        });
     }
     driver::check_endpoints(&mut findings, site, sharing);
     mqtt::check_site(&mut findings, site);
@@ -128,7 +159,9 @@ pub fn check_with(site: &SiteSpec, sharing: UnitSharing, has_stops: bool) -> Vec
     notify::check(&mut findings, site);
     sink::check(&mut findings, site);
     for (name, class) in &site.classes {
-        findings.within(&["classes", name.as_str()], |f| alarm::check_class(f, class));
+        findings.within(&["classes", name.as_str()], |f| {
+            alarm::check_class(f, class)
+        });
     }
     fencing::check_shared(&mut findings, site);
     findings.into_problems()
@@ -136,21 +169,43 @@ pub fn check_with(site: &SiteSpec, sharing: UnitSharing, has_stops: bool) -> Vec
 
 fn check_device(findings: &mut Findings, site: &SiteSpec, name: &Name, device: &DeviceSpec) {
     if !site.segments.contains_key(&device.segment) {
-        findings.error(&["segment"], msg!(unknown_segment, format!("{:?}", device.segment.as_str())), msg!(declare_segment));
+        findings.error(
+            &["segment"],
+            msg!(unknown_segment, format!("{:?}", device.segment.as_str())),
+            msg!(declare_segment),
+        );
     }
     findings.check_text_len("description", "", &device.description);
-    let has_address = !device.is_computed() && device.python.as_ref().is_none_or(|python| python.link.has_address());
+    let has_address = !device.is_computed()
+        && device
+            .python
+            .as_ref()
+            .is_none_or(|python| python.link.has_address());
     if has_address && !is_host_port(&device.address) {
-        findings.error(&["address"], msg!(invalid_host_port, format!("{:?}", device.address)), msg!(example_device_address));
+        findings.error(
+            &["address"],
+            msg!(invalid_host_port, format!("{:?}", device.address)),
+            msg!(example_device_address),
+        );
     }
     if device.poll < POLL_MIN || device.poll > INTERVAL_MAX {
-        findings.error(&["poll"], msg!(not_between, device.poll, POLL_MIN, INTERVAL_MAX), msg!(choose_interval_in_that_range));
+        findings.error(
+            &["poll"],
+            msg!(not_between, device.poll, POLL_MIN, INTERVAL_MAX),
+            msg!(choose_interval_in_that_range),
+        );
     }
     if device.timeout.is_zero() || device.timeout > INTERVAL_MAX {
-        findings.error(&["timeout"], msg!(not_between_1ms_and, device.timeout, INTERVAL_MAX), msg!(choose_timeout_in_that_range));
+        findings.error(
+            &["timeout"],
+            msg!(not_between_1ms_and, device.timeout, INTERVAL_MAX),
+            msg!(choose_timeout_in_that_range),
+        );
     }
     for (name, tag) in &device.tags {
-        findings.within(&["tags", name.as_str()], |f| tag::check(f, site, device, name, tag));
+        findings.within(&["tags", name.as_str()], |f| {
+            tag::check(f, site, device, name, tag)
+        });
     }
     driver::check_device(findings, site, name, device);
     fencing::check(findings, device);

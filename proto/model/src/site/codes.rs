@@ -1,11 +1,13 @@
-//! Numbers that are codes and not quantities: labelled states, and sentinel values that mean "no value".
+//! Numbers that are codes and not quantities: labelled states, and sentinel values that mean "no
+//! value".
 
 use super::ValueType;
 use super::keys::kinds::*;
 use crate::Value;
 use std::collections::BTreeMap;
 
-/// Labels for the values of an integer tag. Values are always stored and sent as numbers; users see and enter the labels.
+/// Labels for the values of an integer tag. Values are always stored and sent as numbers; users see
+/// and enter the labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Labels(pub BTreeMap<i64, String>);
 
@@ -24,7 +26,10 @@ impl Labels {
     /// Returns the code of a label, ignoring ASCII case.
     #[must_use]
     pub fn code(&self, text: &str) -> Option<i64> {
-        self.0.iter().find(|(_, label)| label.eq_ignore_ascii_case(text)).map(|(code, _)| *code)
+        self.0
+            .iter()
+            .find(|(_, label)| label.eq_ignore_ascii_case(text))
+            .map(|(code, _)| *code)
     }
 
     #[must_use]
@@ -33,27 +38,35 @@ impl Labels {
     }
 }
 
-/// The raw numbers with which a device reports that it has no value, for example for an open thermocouple.
+/// The raw numbers with which a device reports that it has no value, for example for an open
+/// thermocouple.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum NoValueCodes {
     /// The device has no such codes.
     #[default]
     Never,
-    /// The type's usual sentinel: the minimum of a signed type, the maximum of an unsigned type, or NaN.
+    /// The type's usual sentinel: the minimum of a signed type, the maximum of an unsigned type, or
+    /// NaN.
     TypeDefault,
-    /// Explicit codes. For a signed type they may be given as bit patterns, as in manuals: 0x8000 is -32768.
+    /// Explicit codes. For a signed type they may be given as bit patterns, as in manuals: 0x8000
+    /// is -32768.
     Codes(Vec<f64>),
 }
 
 impl NoValueCodes {
     /// Returns whether a raw number of this type, before scale and offset, means "no value".
     #[must_use]
-    #[expect(clippy::cast_possible_truncation, reason = "a device that sends single precision rounds its code in the same way")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "a device that sends single precision rounds its code in the same way"
+    )]
     pub fn contains(&self, value_type: ValueType, raw: f64) -> bool {
         let range = || value_type.raw_range().filter(|_| value_type.is_integer());
         match self {
             Self::Never => false,
-            Self::TypeDefault => range().map_or(raw.is_nan(), |(min, max)| raw == if min < 0.0 { min } else { max }),
+            Self::TypeDefault => range().map_or(raw.is_nan(), |(min, max)| {
+                raw == if min < 0.0 { min } else { max }
+            }),
             Self::Codes(codes) => codes.iter().any(|&code| match range() {
                 Some((min, _)) if raw < 0.0 => code == raw || code == raw - 2.0 * min,
                 _ if value_type == ValueType::F32 => code as f32 == raw as f32,
@@ -64,17 +77,28 @@ impl NoValueCodes {
 }
 
 pub(super) fn labels() -> Kind<Labels> {
-    entries(Format::Labels, text()).map(|labels: &Labels| Some(labels.0.clone()), |labels| Some(Labels(labels)))
+    entries(Format::Labels, text()).map(
+        |labels: &Labels| Some(labels.0.clone()),
+        |labels| Some(Labels(labels)),
+    )
 }
 
 pub(super) fn no_value_codes() -> Kind<NoValueCodes> {
-    let code = |code: &f64| code.to_string().parse().map_or(Setting::Number(*code), Setting::Integer);
+    let code = |code: &f64| {
+        code.to_string()
+            .parse()
+            .map_or(Setting::Number(*code), Setting::Integer)
+    };
     let get = move |codes: &NoValueCodes| match codes {
         NoValueCodes::Codes(codes) => Setting::List(codes.iter().map(code).collect()),
         other => Setting::Flag(*other == NoValueCodes::TypeDefault),
     };
     kind(Format::NoValueCodes, get, |setting| match setting {
-        Setting::List(codes) => codes.iter().map(Setting::as_number).collect::<Option<_>>().map(NoValueCodes::Codes),
+        Setting::List(codes) => codes
+            .iter()
+            .map(Setting::as_number)
+            .collect::<Option<_>>()
+            .map(NoValueCodes::Codes),
         Setting::Flag(true) => Some(NoValueCodes::TypeDefault),
         _ => Some(NoValueCodes::Never),
     })
@@ -87,13 +111,25 @@ mod tests {
     #[test]
     fn no_value_codes_match_by_number_and_by_bit_pattern() {
         assert!(
-            NoValueCodes::TypeDefault.contains(ValueType::I16, -32768.0) && !NoValueCodes::TypeDefault.contains(ValueType::I16, 32767.0)
+            NoValueCodes::TypeDefault.contains(ValueType::I16, -32768.0)
+                && !NoValueCodes::TypeDefault.contains(ValueType::I16, 32767.0)
         );
-        assert!(NoValueCodes::TypeDefault.contains(ValueType::U16, 65535.0) && !NoValueCodes::TypeDefault.contains(ValueType::U16, 0.0));
-        assert!(NoValueCodes::TypeDefault.contains(ValueType::F32, f64::NAN) && !NoValueCodes::Never.contains(ValueType::I16, -32768.0));
+        assert!(
+            NoValueCodes::TypeDefault.contains(ValueType::U16, 65535.0)
+                && !NoValueCodes::TypeDefault.contains(ValueType::U16, 0.0)
+        );
+        assert!(
+            NoValueCodes::TypeDefault.contains(ValueType::F32, f64::NAN)
+                && !NoValueCodes::Never.contains(ValueType::I16, -32768.0)
+        );
         let codes = NoValueCodes::Codes(vec![f64::from(0x8001), -999.9]);
-        assert!(codes.contains(ValueType::I16, -32767.0) && !codes.contains(ValueType::I32, -32767.0));
-        assert!(codes.contains(ValueType::F32, f64::from(-999.9_f32)) && !codes.contains(ValueType::F32, -999.8));
+        assert!(
+            codes.contains(ValueType::I16, -32767.0) && !codes.contains(ValueType::I32, -32767.0)
+        );
+        assert!(
+            codes.contains(ValueType::F32, f64::from(-999.9_f32))
+                && !codes.contains(ValueType::F32, -999.8)
+        );
     }
 
     #[test]

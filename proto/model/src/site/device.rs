@@ -2,8 +2,8 @@
 
 use super::keys::kinds::*;
 use super::{
-    Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, ServerOptions, Sparse, TagMap, TagSpec, check, fencing,
-    line, modbus, mqtt, python, variable,
+    Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, ServerOptions,
+    Sparse, TagMap, TagSpec, check, fencing, line, modbus, mqtt, python, variable,
 };
 use crate::{LeaseTerms, Name, Value};
 use std::time::Duration;
@@ -23,7 +23,8 @@ pub enum DriverKind {
     Mqtt,
     /// A Python class that runs in its own process.
     Python,
-    /// Expressions over other tags, which the segment's owner evaluates. There is no instrument and no connection.
+    /// Expressions over other tags, which the segment's owner evaluates. There is no instrument and
+    /// no connection.
     Computed,
     /// The process variables of an EPICS IOC, over Channel Access.
     Epics,
@@ -86,11 +87,15 @@ impl DriverKind {
     /// Returns the driver's default line options.
     #[must_use]
     pub fn line_default(self) -> LineOptions {
-        if self == Self::Scpi { LineOptions::scpi() } else { LineOptions::default() }
+        if self == Self::Scpi {
+            LineOptions::scpi()
+        } else {
+            LineOptions::default()
+        }
     }
 
-    /// Returns the driver's default fencing. MQTT counts as single-connection because a broker closes the older of two connections with the
-    /// same client id.
+    /// Returns the driver's default fencing. MQTT counts as single-connection because a broker
+    /// closes the older of two connections with the same client id.
     #[must_use]
     pub fn fencing_default(self, line: &LineOptions) -> Fencing {
         match self {
@@ -102,11 +107,12 @@ impl DriverKind {
 }
 
 keys! {
-    /// A heartbeat for a device's watchdog. The owner increments it under its lease, without going through the log.
+    /// A heartbeat for a device's watchdog. The owner increments it under its lease, without going
+    /// through the log.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Heartbeat in HEARTBEAT {
-        /// A writable tag of the device: a `bool`, or an integer without scale and limits. It must have no interlock, `dangerous`, `action`
-        /// or `select`.
+        /// A writable tag of the device: a `bool`, or an integer without scale and limits. It must
+        /// have no interlock, `dangerous`, `action` or `select`.
         pub tag: Name = placeholder() => "tag": name().required("\"life\""),
         /// The interval. It must be shorter than `watchdog`.
         pub every: Duration => "every": duration().between(POLL_MIN, INTERVAL_MAX).required("\"1s\""),
@@ -114,7 +120,8 @@ keys! {
 }
 
 keys! {
-    /// The tag that shows whether a device's other tags are live measurements. Without a condition, it is a flag that must be true.
+    /// The tag that shows whether a device's other tags are live measurements. Without a condition,
+    /// it is a flag that must be true.
     #[derive(Clone, Debug, PartialEq)]
     pub struct Alive in ALIVE {
         /// A polled or pushed tag of the device, other than its heartbeat.
@@ -128,14 +135,20 @@ keys! {
 
 impl Alive {
     const fn of(tag: Name) -> Self {
-        Self { tag, equals: None, changes_within: None }
+        Self {
+            tag,
+            equals: None,
+            changes_within: None,
+        }
     }
 }
 
-/// The action that an owner takes on a device when its lease is about to run out and writes are still permitted.
+/// The action that an owner takes on a device when its lease is about to run out and writes are
+/// still permitted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OnLeaseLoss {
-    /// Write nothing. Outputs keep their values until the next owner or the device's watchdog changes them.
+    /// Write nothing. Outputs keep their values until the next owner or the device's watchdog
+    /// changes them.
     #[default]
     Hold,
     /// Write every tag's safe value before the lease expires.
@@ -146,7 +159,11 @@ pub enum OnLeaseLoss {
 
 impl OnLeaseLoss {
     /// All variants with their keywords in a site file.
-    pub const KEYWORDS: &[(Self, &str)] = &[(Self::Hold, "hold"), (Self::Safe, "safe"), (Self::StopPolling, "stop_polling")];
+    pub const KEYWORDS: &[(Self, &str)] = &[
+        (Self::Hold, "hold"),
+        (Self::Safe, "safe"),
+        (Self::StopPolling, "stop_polling"),
+    ];
 }
 
 keys! {
@@ -155,7 +172,8 @@ keys! {
     pub struct DeviceSpec in pub DEVICE {
         /// The segment whose owner controls the device.
         pub segment: Name = Name::new("segment").expect("a name") => "segment": name().required("\"cryo\""),
-        /// The driver, which determines the [other keys](../site-toml.md#pages) of the device and of its tags.
+        /// The driver, which determines the [other keys](../site-toml.md#pages) of the device and
+        /// of its tags.
         pub driver: DriverKind = DriverKind::ModbusTcp => "driver": driver_kind().required("\"modbus-tcp\""),
         // The options of a driver must be the default for other drivers.
         pub python: Option<PythonOptions>
@@ -164,47 +182,55 @@ keys! {
         /// Free text.
         pub description: String => "description": text(),
         // Most devices respond to unit id 1. Devices that are not behind a gateway ignore the id.
-        /// Selects one of the devices at that address. It is the Modbus unit id, or the `{unit}` in lines and payloads. `modbus-rtu`
-        /// refuses 0.
+        /// Selects one of the devices at that address. It is the Modbus unit id, or the `{unit}` in
+        /// lines and payloads. `modbus-rtu` refuses 0.
         pub unit_id: u8 = 1 => "unit_id": integer(0..=u8::MAX).always_written(),
         /// The polling interval.
         pub poll: Duration = Self::POLL_DEFAULT => "poll": duration().between(POLL_MIN, INTERVAL_MAX).always_written(),
         /// The time to wait for one response.
         pub timeout: Duration = Self::TIMEOUT_DEFAULT => "timeout": duration().between(MILLISECOND, INTERVAL_MAX).always_written(),
-        /// How long a write can still take effect after it was sent. More than 0.9 s needs a gate. See
-        /// [Slow writes](../../guides/modbus.md#slow-writes). Default: the node's `write_timeout`
+        /// How long a write can still take effect after it was sent. More than 0.9 s needs a gate.
+        /// See [Slow writes](../../guides/modbus.md#slow-writes). Default: the node's
+        /// `write_timeout`
         pub effect: Option<Duration> => "effect": duration().between(MILLISECOND, LeaseTerms::TIME_MAX),
-        /// The timeout of the [device's own watchdog](../../concepts/fencing.md#device-watchdogs). Labkeeper uses it for checks, and does
-        /// not set it on the device.
+        /// The timeout of the [device's own watchdog](../../concepts/fencing.md#device-watchdogs).
+        /// Labkeeper uses it for checks, and does not set it on the device.
         pub watchdog: Option<Duration> => "watchdog": duration().between(MILLISECOND, INTERVAL_MAX),
         /// A [heartbeat](devices.md#heartbeat) for the device's watchdog.
         pub heartbeat: Option<Heartbeat> => "heartbeat": table(&HEARTBEAT),
         /// The [tag that shows whether the device runs](devices.md#alive-tag).
         pub alive: Option<Alive> => "alive": alive(),
-        /// The owner's [behaviour when it cannot renew its lease](../../concepts/fencing.md#behaviour-on-lease-loss). `hold` writes
-        /// nothing. `safe` sends each tag's stop action and `safe` value. `stop_polling` writes nothing and relies on the watchdog.
+        /// The owner's [behaviour when it cannot renew its
+        /// lease](../../concepts/fencing.md#behaviour-on-lease-loss). `hold` writes nothing. `safe`
+        /// sends each tag's stop action and `safe` value. `stop_polling` writes nothing and relies
+        /// on the watchdog.
         pub on_lease_loss: OnLeaseLoss => "on_lease_loss": keyword(OnLeaseLoss::KEYWORDS),
-        /// If true, only the holder of a [control lock](../../concepts/commands.md#control-locks) can write to the device.
+        /// If true, only the holder of a [control lock](../../concepts/commands.md#control-locks)
+        /// can write to the device.
         pub exclusive: bool => "exclusive": flag(),
-        /// If false, no [lost setpoint](../../concepts/commands.md#lost-setpoints) of the device raises an alarm.
+        /// If false, no [lost setpoint](../../concepts/commands.md#lost-setpoints) of the device
+        /// raises an alarm.
         pub setpoint_alarm: bool = true => "setpoint_alarm": flag(),
         /// The [priority](alarms.md) of the alarm `segment/device/comm-fault`.
         pub comm_priority: Priority => "comm_priority": keyword(&Priority::ALL),
-        /// The model that `labkeeper sim` runs for a Modbus device: `bank`, `chiller`, `clock`, `furnace`, `plc` or `vacuum`. Default:
-        /// `"bank"`
+        /// The model that `labkeeper sim` runs for a Modbus device: `bank`, `chiller`, `clock`,
+        /// `furnace`, `plc` or `vacuum`. Default: `"bank"`
         pub simulate: Option<String> => "simulate": text().format(Format::Name),
-        /// [Non-standard Modbus behaviour](../../guides/modbus.md#non-standard-devices) that `labkeeper sim` imitates.
+        /// [Non-standard Modbus behaviour](../../guides/modbus.md#non-standard-devices) that
+        /// `labkeeper sim` imitates.
         pub quirks: Vec<String> => "quirk": list(text()).format(Format::Quirks),
         pub modbus: ModbusOptions => "..": group(&modbus::MODBUS_DEVICE).drivers(DriverKind::is_modbus),
         /// The [options of a line instrument](instruments.md#instrument-options).
         pub line: Sparse<LineOptions> => "line": line::options().drivers(DriverKind::is_line).with_header(),
-        /// The age at which a value becomes stale. For a Python driver, it applies to pushed values. For EPICS, OPC UA and SECoP, it is the
-        /// age of the server's own timestamp, and many servers keep the timestamp of an unchanged value.
+        /// The age at which a value becomes stale. For a Python driver, it applies to pushed
+        /// values. For EPICS, OPC UA and SECoP, it is the age of the server's own timestamp, and
+        /// many servers keep the timestamp of an unchanged value.
         pub max_age: Option<Duration> => "max_age": duration().between(POLL_MIN, check::driver::AGE_MAX)
             .drivers(|driver| matches!(driver, DriverKind::Mqtt | DriverKind::Python) || driver.has_variables()),
         pub mqtt: Sparse<MqttOptions> => "..": group(&mqtt::MQTT_DEVICE).drivers(|driver| driver == DriverKind::Mqtt),
         pub server: Sparse<ServerOptions> => "..": group(&variable::SERVER_DEVICE),
-        /// The mechanism that blocks a previous owner's late writes. Default: [depends on the driver](devices.md#fencing)
+        /// The mechanism that blocks a previous owner's late writes. Default: [depends on the
+        /// driver](devices.md#fencing)
         pub fencing: Fencing => "fence": fencing::fence(),
         pub tags: TagMap => "..": group(&DEVICE_TAGS),
     }
@@ -214,18 +240,25 @@ impl DeviceSpec {
     /// Returns whether the device has the tags of every subclass of `labkeeper.program.Program`.
     #[must_use]
     pub fn has_program_tags(&self) -> bool {
-        ["running", "progress", "step"].iter().all(|tag| self.tags.contains_key(*tag))
+        ["running", "progress", "step"]
+            .iter()
+            .all(|tag| self.tags.contains_key(*tag))
     }
 
-    /// Returns whether the device is an actor: a Python class that has no instrument and is not a program.
+    /// Returns whether the device is an actor: a Python class that has no instrument and is not a
+    /// program.
     #[must_use]
     pub fn is_actor(&self) -> bool {
-        self.python.as_ref().is_some_and(|python| python.link == super::PythonLink::None) && !self.has_program_tags()
+        self.python
+            .as_ref()
+            .is_some_and(|python| python.link == super::PythonLink::None)
+            && !self.has_program_tags()
     }
 
     /// The default poll interval, fast enough that values look live to a user.
     pub const POLL_DEFAULT: Duration = Duration::from_millis(500);
-    /// The default response timeout. It is ten times the 100 ms that a slow serial gateway typically takes.
+    /// The default response timeout. It is ten times the 100 ms that a slow serial gateway
+    /// typically takes.
     pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 
     /// Returns whether the device's tags are computed.
@@ -234,18 +267,24 @@ impl DeviceSpec {
         self.driver == DriverKind::Computed
     }
 
-    /// Returns the placeholder address of a computed device, because buses are identified by address.
+    /// Returns the placeholder address of a computed device, because buses are identified by
+    /// address.
     #[must_use]
     pub fn computed_address(device: &Name) -> String {
         format!("computed:{device}")
     }
 
-    /// Returns the name of the bus at an address in the supervision tree. A `/` would separate the parts of its path. Only the names of
-    /// buses have a `:`, so no address can take the name of another task.
+    /// Returns the name of the bus at an address in the supervision tree. A `/` would separate the
+    /// parts of its path. Only the names of buses have a `:`, so no address can take the name of
+    /// another task.
     #[must_use]
     pub fn bus_name(address: &str) -> String {
         let name = address.replace('/', ":");
-        if name.contains(':') { name } else { format!("link:{name}") }
+        if name.contains(':') {
+            name
+        } else {
+            format!("link:{name}")
+        }
     }
 
     /// Returns the poll interval of one of the device's tags.
@@ -257,7 +296,8 @@ impl DeviceSpec {
 
 keys! {
     ADDRESS: String = String::new();
-    /// The `host:port` of the device, its gateway or its broker. A Python driver has `link` instead, and a computed device has neither.
+    /// The `host:port` of the device, its gateway or its broker. A Python driver has `link`
+    /// instead, and a computed device has neither.
     "address" => self: text().format(Format::Address).required("\"10.1.0.40:502\"")
         .drivers(|driver| !matches!(driver, DriverKind::Python | DriverKind::Computed)),
     "address" => self: text().when(|case| case.driver == Some(DriverKind::Computed)).refused(),
@@ -274,10 +314,17 @@ keys! {
 }
 
 fn driver_kind() -> Kind<DriverKind> {
-    kind(Format::Driver, |driver: &DriverKind| Setting::word(driver.as_str()), |setting| DriverKind::parse(&setting.into_string()?))
+    kind(
+        Format::Driver,
+        |driver: &DriverKind| Setting::word(driver.as_str()),
+        |setting| DriverKind::parse(&setting.into_string()?),
+    )
 }
 
 fn alive() -> Kind<Alive> {
-    let only_tag = |alive: &Alive| (*alive == Alive::of(alive.tag.clone())).then(|| alive.tag.clone());
-    name().map(only_tag, |tag| Some(Alive::of(tag))).or(table(&ALIVE))
+    let only_tag =
+        |alive: &Alive| (*alive == Alive::of(alive.tag.clone())).then(|| alive.tag.clone());
+    name()
+        .map(only_tag, |tag| Some(Alive::of(tag)))
+        .or(table(&ALIVE))
 }

@@ -32,14 +32,19 @@ impl EpicsPublish {
     /// The default prefix of all names.
     pub const PREFIX_DEFAULT: &str = "LK:";
 
-    /// Returns the rule for a client. If several rules contain its address, the one with the smallest network applies.
+    /// Returns the rule for a client. If several rules contain its address, the one with the
+    /// smallest network applies.
     #[must_use]
     pub fn client(&self, address: Ipv4Addr) -> Option<&EpicsClient> {
-        self.clients.iter().filter(|client| client.from.contains(address)).max_by_key(|client| client.from.0.prefix_len())
+        self.clients
+            .iter()
+            .filter(|client| client.from.contains(address))
+            .max_by_key(|client| client.from.0.prefix_len())
     }
 }
 
-/// The rights of the clients in one network. EPICS has no authentication, so their address is their only identity.
+/// The rights of the clients in one network. EPICS has no authentication, so their address is their
+/// only identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EpicsClient {
     pub from: Network,
@@ -62,7 +67,11 @@ impl fmt::Display for EpicsClient {
         match &self.writes {
             EpicsWrites::Never => write!(f, "{} reads", self.from),
             EpicsWrites::Anonymous => write!(f, "{} reads, and writes without a token", self.from),
-            EpicsWrites::Token(secret) => write!(f, "{} reads, and writes with the token in the secret {secret}", self.from),
+            EpicsWrites::Token(secret) => write!(
+                f,
+                "{} reads, and writes with the token in the secret {secret}",
+                self.from
+            ),
         }
     }
 }
@@ -72,7 +81,8 @@ impl fmt::Display for EpicsClient {
 pub struct Network(Ipv4Net);
 
 impl Network {
-    /// Parses `10.2.0.0/24` or `10.2.0.7`. Refuses `10.2.0.7/24`, which may mean either the host or its network.
+    /// Parses `10.2.0.0/24` or `10.2.0.7`. Refuses `10.2.0.7/24`, which may mean either the host or
+    /// its network.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (address, bits) = text.split_once('/').unwrap_or((text, "32"));
@@ -89,7 +99,11 @@ impl Network {
 
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.prefix_len() == 32 { self.0.addr().fmt(f) } else { write!(f, "{}/{}", self.0.addr(), self.0.prefix_len()) }
+        if self.0.prefix_len() == 32 {
+            self.0.addr().fmt(f)
+        } else {
+            write!(f, "{}/{}", self.0.addr(), self.0.prefix_len())
+        }
     }
 }
 
@@ -105,7 +119,12 @@ keys! {
 
 fn client() -> Kind<EpicsClient> {
     let parts = |client: &EpicsClient| Some((Some(client.from), client.writes.clone()));
-    table(&EPICS_CLIENT).map(parts, |(from, writes)| Some(EpicsClient { from: from?, writes }))
+    table(&EPICS_CLIENT).map(parts, |(from, writes)| {
+        Some(EpicsClient {
+            from: from?,
+            writes,
+        })
+    })
 }
 
 fn writes() -> Kind<EpicsWrites> {
@@ -127,19 +146,48 @@ mod tests {
     #[test]
     fn network_round_trips_and_refuses_host_bits() {
         for text in ["10.2.0.0/24", "10.2.0.7", "0.0.0.0/0"] {
-            assert_eq!(Network::parse(text).map(|network| network.to_string()).as_deref(), Some(text));
+            assert_eq!(
+                Network::parse(text)
+                    .map(|network| network.to_string())
+                    .as_deref(),
+                Some(text)
+            );
         }
-        for text in ["10.2.0.7/24", "10.2.0.0/33", "010.2.0.0/24", "10.2.0", "hutch", "::1", ""] {
+        for text in [
+            "10.2.0.7/24",
+            "10.2.0.0/33",
+            "010.2.0.0/24",
+            "10.2.0",
+            "hutch",
+            "::1",
+            "",
+        ] {
             assert_eq!(Network::parse(text), None, "{text}");
         }
     }
 
     #[test]
     fn smallest_network_decides_for_a_client() {
-        let client = |from, writes| EpicsClient { from: Network::parse(from).expect("a network"), writes };
-        let clients = vec![client("10.2.0.7", EpicsWrites::Never), client("10.2.0.0/24", EpicsWrites::Anonymous)];
-        let publish = EpicsPublish { clients, ..EpicsPublish::default() };
-        let writes = |last, third| publish.client(Ipv4Addr::new(10, 2, third, last)).map(|client| client.writes.clone());
-        assert_eq!([writes(7, 0), writes(8, 0), writes(7, 1)], [Some(EpicsWrites::Never), Some(EpicsWrites::Anonymous), None]);
+        let client = |from, writes| EpicsClient {
+            from: Network::parse(from).expect("a network"),
+            writes,
+        };
+        let clients = vec![
+            client("10.2.0.7", EpicsWrites::Never),
+            client("10.2.0.0/24", EpicsWrites::Anonymous),
+        ];
+        let publish = EpicsPublish {
+            clients,
+            ..EpicsPublish::default()
+        };
+        let writes = |last, third| {
+            publish
+                .client(Ipv4Addr::new(10, 2, third, last))
+                .map(|client| client.writes.clone())
+        };
+        assert_eq!(
+            [writes(7, 0), writes(8, 0), writes(7, 1)],
+            [Some(EpicsWrites::Never), Some(EpicsWrites::Anonymous), None]
+        );
     }
 }

@@ -1,8 +1,10 @@
-//! Fencing: the mechanisms that keep a late write from reaching a device after a node has lost its lease.
+//! Fencing: the mechanisms that keep a late write from reaching a device after a node has lost its
+//! lease.
 //!
-//! The node's own lease check prevents almost all late writes, but not those of a process that is frozen between reading the clock and
-//! sending. Only a mechanism at the device can stop these, and devices differ in what they offer. Each device therefore configures its
-//! mechanism, and its fencing level is shown wherever the device is shown.
+//! The node's own lease check prevents almost all late writes, but not those of a process that is
+//! frozen between reading the clock and sending. Only a mechanism at the device can stop these, and
+//! devices differ in what they offer. Each device therefore configures its mechanism, and its
+//! fencing level is shown wherever the device is shown.
 
 use super::keys::kinds::*;
 use super::{DriverKind, Register};
@@ -18,7 +20,8 @@ pub enum Fencing {
     SingleConnection,
     /// The device grants a lock that ends with the connection.
     DeviceLock,
-    /// The device compares epochs. Each node writes its epoch when it connects, and a connection with an older epoch cannot write.
+    /// The device compares epochs. Each node writes its epoch when it connects, and a connection
+    /// with an older epoch cannot write.
     DeviceToken {
         /// Where the epoch is written: two holding registers, most significant word first.
         register: Register,
@@ -30,10 +33,12 @@ pub enum Fencing {
     },
 }
 
-/// The strength of a fencing mechanism. A higher level prevents more kinds of late write. The API calls it `rung`.
+/// The strength of a fencing mechanism. A higher level prevents more kinds of late write. The API
+/// calls it `rung`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FencingLevel {
-    /// The lease alone. It does not stop a process that is frozen between the lease check and the send.
+    /// The lease alone. It does not stop a process that is frozen between the lease check and the
+    /// send.
     F1,
     /// One connection at a time.
     F3,
@@ -74,15 +79,17 @@ impl Fencing {
         }
     }
 
-    /// Parses a mechanism that has no parameters. Returns `None` for unknown keywords and for mechanisms that need a register or an
-    /// address.
+    /// Parses a mechanism that has no parameters. Returns `None` for unknown keywords and for
+    /// mechanisms that need a register or an address.
     #[must_use]
     pub fn parse(keyword: &str) -> Option<Self> {
-        [Self::LeaseOnly, Self::SingleConnection, Self::DeviceLock].into_iter().find(|fencing| fencing.as_str() == keyword)
+        [Self::LeaseOnly, Self::SingleConnection, Self::DeviceLock]
+            .into_iter()
+            .find(|fencing| fencing.as_str() == keyword)
     }
 
-    /// Returns whether another node can connect without disturbing the owner. A device that serves only its newest connection would drop
-    /// the owner's.
+    /// Returns whether another node can connect without disturbing the owner. A device that serves
+    /// only its newest connection would drop the owner's.
     #[must_use]
     pub const fn allows_other_connections(&self) -> bool {
         !matches!(self, Self::SingleConnection)
@@ -121,14 +128,21 @@ keys! {
 }
 
 pub(super) fn fence() -> Kind<Fencing> {
-    let keyword = text().map(|fencing: &Fencing| Fencing::parse(fencing.as_str()).map(|it| it.to_string()), |word| Fencing::parse(&word));
+    let keyword = text().map(
+        |fencing: &Fencing| Fencing::parse(fencing.as_str()).map(|it| it.to_string()),
+        |word| Fencing::parse(&word),
+    );
     let parameters = |fencing: &Fencing| match fencing {
         Fencing::DeviceToken { register } => Some((Some(*register), None)),
         Fencing::Gate { address } => Some((None, Some(address.clone()))),
         _ => None,
     };
-    keyword.format(Format::FenceKeyword).or(table(&FENCE).map(parameters, |(register, gate)| match register {
-        Some(register) => Some(Fencing::DeviceToken { register }),
-        None => Some(Fencing::Gate { address: gate? }),
-    }))
+    keyword
+        .format(Format::FenceKeyword)
+        .or(
+            table(&FENCE).map(parameters, |(register, gate)| match register {
+                Some(register) => Some(Fencing::DeviceToken { register }),
+                None => Some(Fencing::Gate { address: gate? }),
+            }),
+        )
 }

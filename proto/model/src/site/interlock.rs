@@ -1,4 +1,5 @@
-//! The configuration of named conditions and of interlocks, which block writes to tags based on an expression.
+//! The configuration of named conditions and of interlocks, which block writes to tags based on an
+//! expression.
 //!
 //! An interlock protects equipment and experiments from mistakes. It is not a safety system.
 
@@ -18,7 +19,8 @@ keys! {
     }
 }
 
-/// What an interlock does while its requirement is not met (the three stages of VDI/VDE/NAMUR 2658).
+/// What an interlock does while its requirement is not met (the three stages of VDI/VDE/NAMUR
+/// 2658).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InterlockStage {
     /// Rejects commands, except those that set the safe value. Resets automatically.
@@ -32,7 +34,11 @@ pub enum InterlockStage {
 
 impl InterlockStage {
     /// All stages with their keywords in a site file.
-    pub const ALL: [(Self, &'static str); 3] = [(Self::Permit, "permit"), (Self::Interlock, "interlock"), (Self::Protect, "protect")];
+    pub const ALL: [(Self, &'static str); 3] = [
+        (Self::Permit, "permit"),
+        (Self::Interlock, "interlock"),
+        (Self::Protect, "protect"),
+    ];
 
     /// Returns the keyword in a site file.
     #[must_use]
@@ -56,8 +62,8 @@ impl InterlockStage {
 pub struct InterlockSpec {
     pub description: String,
     pub stage: InterlockStage,
-    /// The expression that must be true for writes to be allowed. If the last good reading of an input is too old, the requirement counts
-    /// as not met.
+    /// The expression that must be true for writes to be allowed. If the last good reading of an
+    /// input is too old, the requirement counts as not met.
     pub require: String,
     /// The tags that the interlock protects.
     pub tags: Vec<TagPath>,
@@ -76,18 +82,20 @@ keys! {
     pub INTERLOCK: InterlockSpec = InterlockSpec { max_age: InterlockSpec::MAX_AGE_DEFAULT, ..InterlockSpec::default() };
     /// Free text.
     "description" => self.description: text(),
-    /// `permit` refuses all commands except the safe value. `interlock` also writes the safe value. `protect` also stays active until an
-    /// operator resets it.
+    /// `permit` refuses all commands except the safe value. `interlock` also writes the safe value.
+    /// `protect` also stays active until an operator resets it.
     "stage" => self.stage: keyword(&InterlockStage::ALL).required("\"interlock\""),
-    /// The [expression](expressions.md) that must be true. If the result is unknown, for example because an input is older than `max_age`,
-    /// it counts as false.
+    /// The [expression](expressions.md) that must be true. If the result is unknown, for example
+    /// because an input is older than `max_age`, it counts as false.
     "require" => self.require: text().required("\"cryo/chiller-1/flow > 2\""),
-    /// The writable tags that the interlock protects. They must be in one segment, because its owner evaluates the interlock. With
-    /// `interlock` and `protect`, each tag needs `safe` or a [stop action](../../concepts/interlocks.md#stop-actions), except actions,
-    /// which are only refused.
+    /// The writable tags that the interlock protects. They must be in one segment, because its
+    /// owner evaluates the interlock. With `interlock` and `protect`, each tag needs `safe` or a
+    /// [stop action](../../concepts/interlocks.md#stop-actions), except actions, which are only
+    /// refused.
     "tags" => self.tags: list(tag_path()).required("[\"furnace/furnace-1/power\"]"),
-    /// How long an input's last good reading stays valid while responses are lost or the device is busy. If an input in the same segment
-    /// reports that it has no value, for example because its sensor is broken, the input becomes invalid immediately.
+    /// How long an input's last good reading stays valid while responses are lost or the device is
+    /// busy. If an input in the same segment reports that it has no value, for example because its
+    /// sensor is broken, the input becomes invalid immediately.
     "max_age" => self.max_age: duration().between(MILLISECOND, super::check::safeguards::AGE_MAX),
     /// The priority of the alarm `interlock/NAME/tripped`.
     "priority" => self.priority: keyword(&Priority::ALL),

@@ -1,55 +1,69 @@
-//! The configuration of instruments with a line-based text protocol: the commands that are sent, and how responses are parsed.
+//! The configuration of instruments with a line-based text protocol: the commands that are sent,
+//! and how responses are parsed.
 //!
-//! Patterns are regular expressions. They are stored as text here, and the code that matches them compiles them.
+//! Patterns are regular expressions. They are stored as text here, and the code that matches them
+//! compiles them.
 
 use super::check::line::{PAUSE_MAX, SETTLE_MAX};
 use super::keys::kinds::*;
 use std::time::Duration;
 
-/// The largest fraction of a setpoint that the format in `write` may round away. Rounding to two significant digits stays within it.
+/// The largest fraction of a setpoint that the format in `write` may round away. Rounding to two
+/// significant digits stays within it.
 const ROUNDING_MAX: f64 = 0.05;
-/// The largest difference that counts as floating-point error. A computed sweep passes through a value such as 2e-16 instead of zero.
+/// The largest difference that counts as floating-point error. A computed sweep passes through a
+/// value such as 2e-16 instead of zero.
 const ARITHMETIC_ERROR_MAX: f64 = 1e-13;
 
 keys! {
     /// The commands that read and write one tag.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct LineSource in pub(super) LINE_TAG {
-        /// The query. Tags with the same query and the same polling interval share one request. Default: required if readable
+        /// The query. Tags with the same query and the same polling interval share one request.
+        /// Default: required if readable
         pub ask: Option<String> => "ask": text(),
-        /// The command, with [placeholders](instruments.md#placeholders). Default: required if writable
+        /// The command, with [placeholders](instruments.md#placeholders). Default: required if
+        /// writable
         pub write: Option<String>
             => "write": custom(Format::Text, |it| it.write.clone().map_or(Setting::Absent, Setting::Text), LineSource::set_write),
-        /// A pattern, as an alternative to `field`. Its first group is the value, as in `'A=(\S+)'`.
+        /// A pattern, as an alternative to `field`. Its first group is the value, as in
+        /// `'A=(\S+)'`.
         pub parse: Option<String> => "parse": text(),
         /// The pattern of the line that confirms a write of this tag. Default: the device's `reply`
         pub reply: Option<String> => "reply": text(),
-        /// A response from the instrument's manual. `site check` and `site apply` test `field`, `parse` and `type` against it.
+        /// A response from the instrument's manual. `site check` and `site apply` test `field`,
+        /// `parse` and `type` against it.
         pub example: Option<String> => "example": text(),
-        /// The field of the response, counted from 1. Commas and semicolons outside quotes separate the fields. Default: the whole response
+        /// The field of the response, counted from 1. Commas and semicolons outside quotes separate
+        /// the fields. Default: the whole response
         pub field: Option<u16> => "field": integer(1..=u16::MAX),
-        /// A status field of the response, as in `{ field = 1, ok = "0" }`. Unless the pattern `ok` matches the whole field, the tag is
-        /// `bad:no_value`.
+        /// A status field of the response, as in `{ field = 1, ok = "0" }`. Unless the pattern `ok`
+        /// matches the whole field, the tag is `bad:no_value`.
         pub status: Option<LineStatus> => "status": table(&STATUS),
-        /// Whether `{label}` in `write` stands for the value. It is stored, so that a site with such a command requires feature level 3.
+        /// Whether `{label}` in `write` stands for the value. It is stored, so that a site with
+        /// such a command requires feature level 3.
         pub writes_label: bool,
     }
 }
 
 impl LineSource {
-    /// Returns how far the instrument's readback may differ from a written float. That is half of the last digit that `{value:.3}` or
-    /// `{value:.3e}` keeps, plus one step of the six digits with which instruments respond.
+    /// Returns how far the instrument's readback may differ from a written float. That is half of
+    /// the last digit that `{value:.3}` or `{value:.3e}` keeps, plus one step of the six digits
+    /// with which instruments respond.
     #[must_use]
     pub fn rounding_error(&self, raw: f64) -> f64 {
         let format_error = self.precision().and_then(|format| {
-            let (digits, magnitude) = format.strip_suffix(['e', 'E']).map_or((format, 1.0), |digits| (digits, raw.abs()));
+            let (digits, magnitude) = format
+                .strip_suffix(['e', 'E'])
+                .map_or((format, 1.0), |digits| (digits, raw.abs()));
             // Avoid `powi`, whose last bit may differ between the hosts of a site.
             Some((0..digits.parse::<u8>().ok()?).fold(magnitude / 2.0, |half, _| half / 10.0))
         });
         format_error.unwrap_or(0.0) + raw.abs() * 1e-5
     }
 
-    /// Returns the number that a format with fixed decimals would send in place of `raw`, if it differs from `raw` by more than 5%.
+    /// Returns the number that a format with fixed decimals would send in place of `raw`, if it
+    /// differs from `raw` by more than 5%.
     #[must_use]
     pub fn distorted_by_rounding(&self, raw: f64) -> Option<f64> {
         let decimals = usize::from(self.precision()?.parse::<u8>().ok()?);
@@ -59,7 +73,16 @@ impl LineSource {
 
     /// Returns the part of the value's format after the point, such as `3` or `3e`.
     fn precision(&self) -> Option<&str> {
-        Some(self.write.as_deref()?.split_once("{value:")?.1.split_once('}')?.0.split_once('.')?.1)
+        Some(
+            self.write
+                .as_deref()?
+                .split_once("{value:")?
+                .1
+                .split_once('}')?
+                .0
+                .split_once('.')?
+                .1,
+        )
     }
 }
 
@@ -78,10 +101,11 @@ keys! {
     /// The checksum at the end of each line, in both directions.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct LineChecksum in CHECKSUM {
-        /// `sum` (of the bytes, modulo 256), `lrc` (the negated sum), `xor`, `crc8-smbus`, `crc8-maxim`, `crc16-modbus`, `crc16-xmodem` or
-        /// `crc16-ccitt-false`.
+        /// `sum` (of the bytes, modulo 256), `lrc` (the negated sum), `xor`, `crc8-smbus`,
+        /// `crc8-maxim`, `crc16-modbus`, `crc16-xmodem` or `crc16-ccitt-false`.
         pub algorithm: String => "algorithm": text().required("\"xor\""),
-        /// Whether the checksum has 3 or 5 decimal digits, instead of 2 or 4 hexadecimal ones. The most significant digit comes first.
+        /// Whether the checksum has 3 or 5 decimal digits, instead of 2 or 4 hexadecimal ones. The
+        /// most significant digit comes first.
         pub is_decimal: bool => "decimal": flag().always_written(),
         /// The text before the checksum, such as `"*"`. The checksum does not cover it.
         pub separator: String => "separator": text().always_written(),
@@ -98,39 +122,46 @@ pub struct LineExchange {
 }
 
 keys! {
-    /// The protocol options of an instrument. They describe it completely: the drivers `scpi` and `line` differ only in their defaults.
+    /// The protocol options of an instrument. They describe it completely: the drivers `scpi` and
+    /// `line` differ only in their defaults.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct LineOptions in LINE_OPTIONS {
-        /// The line terminator, of up to 8 bytes. A table sets one for each direction. `""` means that there is none.
+        /// The line terminator, of up to 8 bytes. A table sets one for each direction. `""` means
+        /// that there is none.
         pub send_end: String = "\n".into() => "ends": ends(),
-        /// The time without data that ends an unterminated response, at most `timeout`. It is also the shortest time between two sent
-        /// lines. Default: `"50ms"` if responses have no terminator
+        /// The time without data that ends an unterminated response, at most `timeout`. It is also
+        /// the shortest time between two sent lines. Default: `"50ms"` if responses have no
+        /// terminator
         pub silence: Option<Duration> => "silence": duration(),
         /// The shortest time between a message in either direction and the next line that is sent.
         pub pause: Duration => "pause": duration().at_most(PAUSE_MAX),
-        /// Whether the instrument responds to each line with ACK or NAK, and sends a query's data only after an ENQ. `reply` then defaults
-        /// to ACK.
+        /// Whether the instrument responds to each line with ACK or NAK, and sends a query's data
+        /// only after an ENQ. `reply` then defaults to ACK.
         pub enquiry: bool => "enquiry": flag(),
-        /// The [checksum](instruments.md#line-checksums) at the end of each line, in both directions.
+        /// The [checksum](instruments.md#line-checksums) at the end of each line, in both
+        /// directions.
         pub checksum: Option<LineChecksum> => "checksum": table(&CHECKSUM),
-        /// A query that is sent first at each connect, and to [confirm each poll](../../guides/instruments.md#shifted-responses). If the
-        /// response does not match, the instrument is neither read nor written.
+        /// A query that is sent first at each connect, and to [confirm each
+        /// poll](../../guides/instruments.md#shifted-responses). If the response does not match,
+        /// the instrument is neither read nor written.
         pub identify: Option<LineExchange> => "identify": exchange(&IDENTIFY),
-        /// The query for the error queue. It is repeated until the queue is empty, at most 10 times. An error after a write fails that
-        /// write. Errors at connect and before a write are logged. Default: For `scpi`, `{ ask = "SYST:ERR?", none = '^[+-]?0\b' }`. For
-        /// `line`, none
+        /// The query for the error queue. It is repeated until the queue is empty, at most 10
+        /// times. An error after a write fails that write. Errors at connect and before a write are
+        /// logged. Default: For `scpi`, `{ ask = "SYST:ERR?", none = '^[+-]?0\b' }`. For `line`,
+        /// none
         pub errors: Option<LineExchange> => "errors": exchange(&ERRORS),
         /// A lock request that is sent at each connect, before `start`.
         pub lock: Option<LineExchange> => "lock": exchange(&LOCK),
-        /// The pattern of the line that confirms a write, such as `"^OK"`. Any other line fails the write.
+        /// The pattern of the line that confirms a write, such as `"^OK"`. Any other line fails the
+        /// write.
         pub reply: Option<String> => "reply": text(),
         /// The delay after a write.
         pub settle: Duration => "settle": duration().at_most(SETTLE_MAX),
-        /// Up to 32 commands that are sent at each connect, such as `"SYST:REM"`. They are also sent at each takeover, so never include
-        /// `*RST`.
+        /// Up to 32 commands that are sent at each connect, such as `"SYST:REM"`. They are also
+        /// sent at each takeover, so never include `*RST`.
         pub start: Vec<String> => "start": list(text()),
-        /// A line that is sent when the unit changes, such as `"++addr {unit}"` for a GPIB gateway. The gateway must fetch responses by
-        /// itself.
+        /// A line that is sent when the unit changes, such as `"++addr {unit}"` for a GPIB gateway.
+        /// The gateway must fetch responses by itself.
         pub select: Option<String> => "select": text(),
         /// The terminator of a response. It is empty if `silence` ends a response.
         pub receive_end: String = "\n".into(),
@@ -141,10 +172,17 @@ impl LineOptions {
     /// The default of `silence`. It is three times the 16 ms for which a USB adapter buffers bytes.
     pub const SILENCE_DEFAULT: Duration = Duration::from_millis(50);
 
-    /// Returns the options that SCPI requires of every instrument: an error queue in which 0 means no error.
+    /// Returns the options that SCPI requires of every instrument: an error queue in which 0 means
+    /// no error.
     #[must_use]
     pub fn scpi() -> Self {
-        Self { errors: Some(LineExchange { ask: "SYST:ERR?".into(), expect: r"^[+-]?0\b".into() }), ..Self::default() }
+        Self {
+            errors: Some(LineExchange {
+                ask: "SYST:ERR?".into(),
+                expect: r"^[+-]?0\b".into(),
+            }),
+            ..Self::default()
+        }
     }
 }
 
@@ -152,7 +190,8 @@ keys! {
     ENDS: (String, String) = Default::default();
     /// The terminator of sent lines, such as `"\r"`.
     "send" => self.0: text().required("\"\\r\""),
-    /// The terminator of received lines, such as `"\r\n"`. Include the prompt here, if the instrument sends one.
+    /// The terminator of received lines, such as `"\r\n"`. Include the prompt here, if the
+    /// instrument sends one.
     "receive" => self.1: text().required("\"\\r\\n\""),
 }
 
@@ -183,15 +222,27 @@ keys! {
 impl LineSource {
     fn set_write(&mut self, setting: Setting) {
         self.write = setting.into_string();
-        self.writes_label = self.write.as_ref().is_some_and(|line| line.contains("{label}"));
+        self.writes_label = self
+            .write
+            .as_ref()
+            .is_some_and(|line| line.contains("{label}"));
     }
 }
 
 pub(super) fn options() -> Kind<LineOptions> {
     let complete = |options: LineOptions| {
-        let silence = options.silence.or(options.receive_end.is_empty().then_some(LineOptions::SILENCE_DEFAULT));
-        let [reply, select] = [options.reply, options.select].map(|text| text.filter(|text| !text.is_empty()));
-        Some(LineOptions { silence, reply, select, ..options })
+        let silence = options.silence.or(options
+            .receive_end
+            .is_empty()
+            .then_some(LineOptions::SILENCE_DEFAULT));
+        let [reply, select] =
+            [options.reply, options.select].map(|text| text.filter(|text| !text.is_empty()));
+        Some(LineOptions {
+            silence,
+            reply,
+            select,
+            ..options
+        })
     };
     table(&LINE_OPTIONS).map(|options: &LineOptions| Some(options.clone()), complete)
 }
@@ -199,12 +250,22 @@ pub(super) fn options() -> Kind<LineOptions> {
 /// One terminator for both directions, or a table.
 fn ends() -> Declaration<Field<LineOptions>> {
     let common = |(send, receive): &(String, String)| (send == receive).then(|| send.clone());
-    let pair = text().map(common, |end| Some((end.clone(), end))).or(table(&ENDS));
-    pair.stored_by(|it: &LineOptions| (it.send_end.clone(), it.receive_end.clone()), |it, ends| (it.send_end, it.receive_end) = ends)
+    let pair = text()
+        .map(common, |end| Some((end.clone(), end)))
+        .or(table(&ENDS));
+    pair.stored_by(
+        |it: &LineOptions| (it.send_end.clone(), it.receive_end.clone()),
+        |it, ends| (it.send_end, it.receive_end) = ends,
+    )
 }
 
 /// A query with the pattern of its response, or `false`.
 fn exchange(section: &'static Section<LineExchange>) -> Kind<Option<LineExchange>> {
-    let disabled = flag().map(|exchange: &Option<LineExchange>| exchange.is_none().then_some(false), |_| Some(None));
-    disabled.format(Format::Disabled(&section.keys)).or(table(section).map(Option::clone, |exchange| Some(Some(exchange))))
+    let disabled = flag().map(
+        |exchange: &Option<LineExchange>| exchange.is_none().then_some(false),
+        |_| Some(None),
+    );
+    disabled
+        .format(Format::Disabled(&section.keys))
+        .or(table(section).map(Option::clone, |exchange| Some(Some(exchange))))
 }

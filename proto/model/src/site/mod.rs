@@ -1,7 +1,8 @@
-//! The site configuration: segments, devices and tags. It is replicated, versioned and validated as a whole.
+//! The site configuration: segments, devices and tags. It is replicated, versioned and validated as
+//! a whole.
 //!
-//! These types are plain data and do not connect to or poll anything. [`check`] validates a configuration. A configuration with an error is
-//! rejected as a whole and changes nothing.
+//! These types are plain data and do not connect to or poll anything. [`check`] validates a
+//! configuration. A configuration with an error is rejected as a whole and changes nothing.
 
 mod accept;
 mod alarm;
@@ -47,7 +48,10 @@ pub use interlock::{ConditionSpec, InterlockSpec, InterlockStage};
 pub use line::{LineChecksum, LineExchange, LineOptions, LineSource, LineStatus};
 pub use modbus::{Bits, ModbusOptions, RegisterSource, WriteFunctions};
 pub use motion::Done;
-pub use mqtt::{BrokerLogin, MqttOnline, MqttOptions, MqttReply, MqttRequest, MqttSource, PublishSpec, has_same_reading};
+pub use mqtt::{
+    BrokerLogin, MqttOnline, MqttOptions, MqttReply, MqttRequest, MqttSource, PublishSpec,
+    has_same_reading,
+};
 pub use notify::{HeaderSource, MailSpec, RouteSpec, Webhook};
 pub use python::{PythonLink, PythonOptions};
 pub use register::{Register, Table, ValueType, WordOrder};
@@ -72,23 +76,28 @@ keys! {
     pub struct SiteSpec in pub SITE {
         /// The name of the lab.
         pub name: String => "name": text().required("\"the lab's name\""),
-        /// How long a segment's `home` node must be alive before it gets the segment back. With `"off"`, the segment stays with its current
-        /// owner.
+        /// How long a segment's `home` node must be alive before it gets the segment back. With
+        /// `"off"`, the segment stays with its current owner.
         pub failback: Option<Duration> = Some(Self::FAILBACK_DEFAULT) => "failback": failback().between(check::FAILBACK_MIN, INTERVAL_MAX),
-        /// The IANA time zone in which the web UI and `/lite` [show times](../../guides/web-ui.md#time-zones), such as `"Europe/Berlin"`.
-        /// `site check` looks it up in the time zone database of the computer on which it runs. Stored data, JSON, CSV files, the command
-        /// line and notification hours stay in UTC. [`--zone site`](../../guides/history.md#choose-a-time-zone) applies it to the arguments
+        /// The IANA time zone in which the web UI and `/lite` [show
+        /// times](../../guides/web-ui.md#time-zones), such as `"Europe/Berlin"`. `site check` looks
+        /// it up in the time zone database of the computer on which it runs. Stored data, JSON, CSV
+        /// files, the command line and notification hours stay in UTC.
+        /// [`--zone site`](../../guides/history.md#choose-a-time-zone) applies it to the arguments
         /// of a command. Default: `"UTC"`
         pub timezone: String => "timezone": text().format(Format::TimeZone),
-        /// Whether the web UI offers setpoints and actions [on a phone](../../guides/web-ui.md#use-a-phone). It guards against accidental
-        /// taps, and is not a permission.
+        /// Whether the web UI offers setpoints and actions [on a
+        /// phone](../../guides/web-ui.md#use-a-phone). It guards against accidental taps, and is
+        /// not a permission.
         pub phone_writes: bool => "phone_writes": flag(),
-        /// The longest [outage](../../guides/power-return.md) after which ramps, restores and programs continue by themselves, if their
-        /// setpoints hold.
+        /// The longest [outage](../../guides/power-return.md) after which ramps, restores and
+        /// programs continue by themselves, if their setpoints hold.
         pub resume_within: Duration = Self::RESUME_WITHIN_DEFAULT => "resume_within": duration(),
-        /// Whether ramps, restores and programs continue after any outage, without a check of their setpoints.
+        /// Whether ramps, restores and programs continue after any outage, without a check of their
+        /// setpoints.
         pub resume_unattended: bool => "resume_unattended": flag(),
-        /// Whether users with the `configure` permission can [change the configuration in the web UI](../../guides/edit-in-browser.md).
+        /// Whether users with the `configure` permission can [change the configuration in the web
+        /// UI](../../guides/edit-in-browser.md).
         pub browser_editing: bool = true => "browser_editing": flag(),
         pub segments: BTreeMap<Name, SegmentSpec>,
         /// Device names are unique within the site.
@@ -102,8 +111,8 @@ keys! {
         pub classes: BTreeMap<Name, AlarmClass>,
         /// Notification routes for alarms.
         pub routes: BTreeMap<Name, RouteSpec>,
-        /// The mail server, required if any route has an email address. Boxed because the configuration is part of a log command enum whose
-        /// other variants are much smaller.
+        /// The mail server, required if any route has an email address. Boxed because the
+        /// configuration is part of a log command enum whose other variants are much smaller.
         pub mail: Option<Box<MailSpec>>,
         /// External systems that receive a copy of the history.
         pub sinks: BTreeMap<Name, SinkSpec>,
@@ -113,7 +122,8 @@ keys! {
 }
 
 keys! {
-    /// The network segment of a lab area. It is the unit of ownership: exactly one node owns it at a time.
+    /// The network segment of a lab area. It is the unit of ownership: exactly one node owns it at
+    /// a time.
     #[derive(Clone, Debug, PartialEq)]
     pub struct SegmentSpec in pub SEGMENT {
         /// Free text.
@@ -124,8 +134,8 @@ keys! {
 }
 
 impl SiteSpec {
-    /// The default failback delay. A node in a crash loop fails again within half a minute, and should not interrupt control of its devices
-    /// at each restart.
+    /// The default failback delay. A node in a crash loop fails again within half a minute, and
+    /// should not interrupt control of its devices at each restart.
     pub const FAILBACK_DEFAULT: Duration = Duration::from_secs(30);
     /// The default for `resume_within`. It covers the reboot of a computer.
     pub const RESUME_WITHIN_DEFAULT: Duration = Duration::from_secs(300);
@@ -134,7 +144,10 @@ impl SiteSpec {
     #[must_use]
     pub fn tag(&self, path: &TagPath) -> Option<(&DeviceSpec, &TagSpec)> {
         let (segment, device, tag) = path.parts();
-        let device = self.devices.get(device).filter(|device| device.segment.as_str() == segment)?;
+        let device = self
+            .devices
+            .get(device)
+            .filter(|device| device.segment.as_str() == segment)?;
         Some((device, device.tags.get(tag)?))
     }
 
@@ -151,17 +164,28 @@ impl SiteSpec {
 
     /// Iterates over the tags of all computed devices, in the order of [`Self::tags`].
     pub fn computed_tags(&self) -> impl Iterator<Item = (TagPath, &DeviceSpec, &TagSpec)> {
-        self.devices.iter().filter(|(_, device)| device.is_computed()).flat_map(tags_of_device)
+        self.devices
+            .iter()
+            .filter(|(_, device)| device.is_computed())
+            .flat_map(tags_of_device)
     }
 
     /// Iterates over the tags of one segment.
     pub fn tags_of(&self, segment: &str) -> impl Iterator<Item = (TagPath, &DeviceSpec, &TagSpec)> {
-        self.devices.iter().filter(move |(_, device)| device.segment.as_str() == segment).flat_map(tags_of_device)
+        self.devices
+            .iter()
+            .filter(move |(_, device)| device.segment.as_str() == segment)
+            .flat_map(tags_of_device)
     }
 }
 
-fn tags_of_device<'a>((name, device): (&'a Name, &'a DeviceSpec)) -> impl Iterator<Item = (TagPath, &'a DeviceSpec, &'a TagSpec)> {
-    device.tags.iter().map(move |(tag, spec)| (TagPath::new(&device.segment, name, tag), device, spec))
+fn tags_of_device<'a>(
+    (name, device): (&'a Name, &'a DeviceSpec),
+) -> impl Iterator<Item = (TagPath, &'a DeviceSpec, &'a TagSpec)> {
+    device
+        .tags
+        .iter()
+        .map(move |(tag, spec)| (TagPath::new(&device.segment, name, tag), device, spec))
 }
 
 keys! {
@@ -186,7 +210,8 @@ keys! {
     "mail": external(Format::Table(&keys::MAIL.keys)),
     /// PostgreSQL and NATS [outputs for the history](outputs.md#history-sinks).
     "sinks": external(Format::Named(&keys::SINK.keys)),
-    /// [MQTT](outputs.md#mqtt-publishing) and [EPICS](outputs.md#epics-publishing) outputs for live values.
+    /// [MQTT](outputs.md#mqtt-publishing) and [EPICS](outputs.md#epics-publishing) outputs for live
+    /// values.
     "publish": external(Format::Named(&keys::PUBLISH.keys)),
     /// [Keys that several devices share](devices.md#profiles).
     "profiles": external(Format::Named(&keys::DEVICE.keys)),
@@ -194,11 +219,20 @@ keys! {
 
 keys! {
     pub GROUP: Vec<Name> = vec![];
-    /// Devices from any segments, such as `["chiller-1", "magnet-1"]`. One control lock or grant can cover the whole group.
+    /// Devices from any segments, such as `["chiller-1", "magnet-1"]`. One control lock or grant
+    /// can cover the whole group.
     "devices" => self: list(name()).required("[\"chiller-1\"]"),
 }
 
 fn failback() -> Kind<Option<Duration>> {
-    let get = |failback: &Option<Duration>| failback.map_or_else(|| Setting::word("off"), Setting::Duration);
-    kind(Format::Failback, get, |setting| Some(if let Setting::Duration(time) = setting { Some(time) } else { None }))
+    let get = |failback: &Option<Duration>| {
+        failback.map_or_else(|| Setting::word("off"), Setting::Duration)
+    };
+    kind(Format::Failback, get, |setting| {
+        Some(if let Setting::Duration(time) = setting {
+            Some(time)
+        } else {
+            None
+        })
+    })
 }

@@ -1,4 +1,5 @@
-//! Setpoints to which a device moves by itself: the action that stops the move, and the tag that shows its end.
+//! Setpoints to which a device moves by itself: the action that stops the move, and the tag that
+//! shows its end.
 
 use super::keys::kinds::*;
 use super::{DeviceSpec, SiteSpec, TagSpec, ValueType};
@@ -21,37 +22,66 @@ impl Done {
     #[must_use]
     pub fn is_met(&self, device: &DeviceSpec, value: &Value) -> bool {
         if self.equals.is_empty() {
-            return *value == Value::Bool(true) || value.as_f64().is_some_and(|number| number.abs() > 0.0);
+            return *value == Value::Bool(true)
+                || value.as_f64().is_some_and(|number| number.abs() > 0.0);
         }
-        let mut wanted = self.equals.iter().filter_map(|wanted| device.tags.get(&self.tag)?.coerce(wanted).ok());
+        let mut wanted = self
+            .equals
+            .iter()
+            .filter_map(|wanted| device.tags.get(&self.tag)?.coerce(wanted).ok());
         wanted.any(|wanted| wanted.within(value, 0.0))
     }
 }
 
 impl TagSpec {
-    /// The default verify timeout of a tag with `done`. A cryostat or a magnet takes most of an hour for its whole range.
+    /// The default verify timeout of a tag with `done`. A cryostat or a magnet takes most of an
+    /// hour for its whole range.
     pub const MOVE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(3_600);
 
     #[must_use]
     pub const fn default_verify_timeout(has_done: bool) -> Duration {
-        if has_done { Self::MOVE_TIMEOUT_DEFAULT } else { Self::VERIFY_TIMEOUT_DEFAULT }
+        if has_done {
+            Self::MOVE_TIMEOUT_DEFAULT
+        } else {
+            Self::VERIFY_TIMEOUT_DEFAULT
+        }
     }
 
-    /// Returns the value that this tag writes as a stop action: true, or 1. Returns `None` if the tag cannot be a stop action.
+    /// Returns the value that this tag writes as a stop action: true, or 1. Returns `None` if the
+    /// tag cannot be a stop action.
     #[must_use]
     pub fn stop_value(&self) -> Option<Value> {
-        self.action.as_ref().filter(|action| action.timeout.is_none() && !action.needs_value && self.select.is_none())?;
-        self.accept(&if self.value_type == ValueType::Bool { Value::Bool(true) } else { Value::U64(1) }).ok()
+        self.action.as_ref().filter(|action| {
+            action.timeout.is_none() && !action.needs_value && self.select.is_none()
+        })?;
+        self.accept(&if self.value_type == ValueType::Bool {
+            Value::Bool(true)
+        } else {
+            Value::U64(1)
+        })
+        .ok()
     }
 
-    /// Returns the SECoP module whose `target` this tag sets, unless the tag names its own stop action.
+    /// Returns the SECoP module whose `target` this tag sets, unless the tag names its own stop
+    /// action.
     fn driven_module(&self) -> Option<&str> {
-        self.source.variable()?.parameter.as_deref()?.strip_suffix(":target").filter(|_| self.access.is_writable() && self.stop.is_none())
+        self.source
+            .variable()?
+            .parameter
+            .as_deref()?
+            .strip_suffix(":target")
+            .filter(|_| self.access.is_writable() && self.stop.is_none())
     }
 
-    /// Returns the SECoP module whose `stop` this tag runs. The standard defines that command, so it needs no key.
+    /// Returns the SECoP module whose `stop` this tag runs. The standard defines that command, so
+    /// it needs no key.
     fn stopped_module(&self) -> Option<&str> {
-        self.source.variable()?.command.as_deref()?.strip_suffix(":stop").filter(|_| self.stop_value().is_some())
+        self.source
+            .variable()?
+            .command
+            .as_deref()?
+            .strip_suffix(":stop")
+            .filter(|_| self.stop_value().is_some())
     }
 }
 
@@ -64,23 +94,43 @@ impl SiteSpec {
             return setpoint.sibling(stop);
         }
         let module = spec.driven_module()?;
-        self.tags_of_server(device, |tag| tag.stopped_module() == Some(module)).pop()
+        self.tags_of_server(device, |tag| tag.stopped_module() == Some(module))
+            .pop()
     }
 
     /// Returns the setpoints whose stop action this tag is.
     #[must_use]
     pub fn stopped_by(&self, action: &TagPath) -> Vec<TagPath> {
-        let Some((device, spec)) = self.tag(action) else { return vec![] };
-        let named = device.tags.iter().filter(|(_, tag)| tag.stop.as_ref().is_some_and(|stop| stop.as_str() == action.tag()));
-        let implied = spec.stopped_module().map(|module| self.tags_of_server(device, |tag| tag.driven_module() == Some(module)));
-        named.filter_map(|(name, _)| action.sibling(name)).chain(implied.unwrap_or_default()).collect()
+        let Some((device, spec)) = self.tag(action) else {
+            return vec![];
+        };
+        let named = device.tags.iter().filter(|(_, tag)| {
+            tag.stop
+                .as_ref()
+                .is_some_and(|stop| stop.as_str() == action.tag())
+        });
+        let implied = spec
+            .stopped_module()
+            .map(|module| self.tags_of_server(device, |tag| tag.driven_module() == Some(module)));
+        named
+            .filter_map(|(name, _)| action.sibling(name))
+            .chain(implied.unwrap_or_default())
+            .collect()
     }
 
     /// Returns the matching tags of all devices that share this device's connection.
-    fn tags_of_server(&self, device: &DeviceSpec, matches: impl Fn(&TagSpec) -> bool) -> Vec<TagPath> {
-        let devices = self.devices.iter().filter(|(_, other)| other.segment == device.segment && other.address == device.address);
+    fn tags_of_server(
+        &self,
+        device: &DeviceSpec,
+        matches: impl Fn(&TagSpec) -> bool,
+    ) -> Vec<TagPath> {
+        let devices = self.devices.iter().filter(|(_, other)| {
+            other.segment == device.segment && other.address == device.address
+        });
         let tags = devices.flat_map(|(name, other)| other.tags.iter().map(move |tag| (name, tag)));
-        tags.filter(|(_, (_, spec))| matches(spec)).map(|(name, (tag, _))| TagPath::new(&device.segment, name, tag)).collect()
+        tags.filter(|(_, (_, spec))| matches(spec))
+            .map(|(name, (tag, _))| TagPath::new(&device.segment, name, tag))
+            .collect()
     }
 }
 
@@ -88,10 +138,24 @@ impl TagPath {
     /// Returns the path of another tag of the same device.
     #[must_use]
     pub fn sibling(&self, tag: &Name) -> Option<Self> {
-        Some(Self::new(&Name::new(self.segment()).ok()?, &Name::new(self.device()).ok()?, tag))
+        Some(Self::new(
+            &Name::new(self.segment()).ok()?,
+            &Name::new(self.device()).ok()?,
+            tag,
+        ))
     }
 }
 
 pub(super) fn done() -> Kind<Done> {
-    name().map(|done: &Done| done.equals.is_empty().then(|| done.tag.clone()), |tag| Some(Done { tag, equals: vec![] })).or(table(&DONE))
+    name()
+        .map(
+            |done: &Done| done.equals.is_empty().then(|| done.tag.clone()),
+            |tag| {
+                Some(Done {
+                    tag,
+                    equals: vec![],
+                })
+            },
+        )
+        .or(table(&DONE))
 }

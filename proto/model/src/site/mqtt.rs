@@ -1,24 +1,27 @@
-//! The MQTT configuration: topics for readings and commands, and brokers to which tags are published.
+//! The MQTT configuration: topics for readings and commands, and brokers to which tags are
+//! published.
 
 use super::keys::kinds::*;
 use super::{DeviceSpec, EpicsPublish, TagSpec, epics};
 use crate::Name;
 
 keys! {
-    /// The topics and message formats of one tag. Topics have no wildcards. JSON pointers follow RFC 6901.
+    /// The topics and message formats of one tag. Topics have no wildcards. JSON pointers follow
+    /// RFC 6901.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct MqttSource in pub(super) MQTT_TAG {
         /// The topic on which values arrive, without wildcards. Default: required if readable
         pub topic: Option<String> => "topic": text(),
         /// A JSON pointer (RFC 6901) to the value. Default: the whole message
         pub json: Option<String> => "json": text(),
-        /// A JSON pointer to the time of measurement: RFC 3339 with a zone, or s, ms, µs or ns since 1970. It determines the value's age.
-        /// Samples still carry the node's time. A `takeover` other than `adopt` requires it.
+        /// A JSON pointer to the time of measurement: RFC 3339 with a zone, or s, ms, µs or ns
+        /// since 1970. It determines the value's age. Samples still carry the node's time. A
+        /// `takeover` other than `adopt` requires it.
         pub time: Option<String> => "time": text(),
         /// The topic to which commands are sent. Default: required if writable
         pub publish: Option<String> => "publish": text(),
-        /// The command. `{value}`, `{label}`, `{unit}` (the device's `unit_id`) and `{id}` are replaced. In JSON, a string is escaped.
-        /// Default: `"{value}"`
+        /// The command. `{value}`, `{label}`, `{unit}` (the device's `unit_id`) and `{id}` are
+        /// replaced. In JSON, a string is escaped. Default: `"{value}"`
         pub payload: Option<String> => "payload": text(),
         /// The message in which the device repeats `{id}` to confirm a command.
         pub reply: Option<MqttReply> => "reply": table(&REPLY),
@@ -75,30 +78,39 @@ keys! {
     /// The options of a device that is reached through a broker.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct MqttOptions in pub(super) MQTT_DEVICE {
-        /// The device's birth and last-will topic, which the device should retain. With several topics, the device is offline while any of
-        /// them says so.
+        /// The device's birth and last-will topic, which the device should retain. With several
+        /// topics, the device is offline while any of them says so.
         pub online: Vec<MqttOnline> => "online": one_or_more(|| table(&ONLINE)),
-        /// A message that makes the device publish its state. It is sent after connecting and after an outage, and must not change the
-        /// device.
+        /// A message that makes the device publish its state. It is sent after connecting and after
+        /// an outage, and must not change the device.
         pub request: Option<MqttRequest> => "request": table(&REQUEST),
-        // Must be the same for all devices with the same broker and segment, because they share a connection.
+        // Must be the same for all devices with the same broker and segment, because they share a
+        // connection.
         pub login: BrokerLogin => "..": group(&BROKER_LOGIN),
         /// Whether a message may omit the values that have not changed.
         pub is_partial: bool => "partial": flag(),
     }
 }
 
-/// Returns whether a reading that was taken under the `old` configuration of a tag is also a valid reading under the `new` one.
+/// Returns whether a reading that was taken under the `old` configuration of a tag is also a valid
+/// reading under the `new` one.
 #[must_use]
-pub fn has_same_reading((old_device, old): (&DeviceSpec, &TagSpec), (new_device, new): (&DeviceSpec, &TagSpec)) -> bool {
+pub fn has_same_reading(
+    (old_device, old): (&DeviceSpec, &TagSpec),
+    (new_device, new): (&DeviceSpec, &TagSpec),
+) -> bool {
     (&old_device.address, old_device.unit_id) == (&new_device.address, new_device.unit_id)
-        && (&old_device.mqtt.online, old_device.mqtt.is_partial) == (&new_device.mqtt.online, new_device.mqtt.is_partial)
-        && old.max_age.or(old_device.max_age).is_some() == new.max_age.or(new_device.max_age).is_some()
-        && (&old.source, old.value_type, &old.labels, &old.invalid) == (&new.source, new.value_type, &new.labels, &new.invalid)
+        && (&old_device.mqtt.online, old_device.mqtt.is_partial)
+            == (&new_device.mqtt.online, new_device.mqtt.is_partial)
+        && old.max_age.or(old_device.max_age).is_some()
+            == new.max_age.or(new_device.max_age).is_some()
+        && (&old.source, old.value_type, &old.labels, &old.invalid)
+            == (&new.source, new.value_type, &new.labels, &new.invalid)
         && (old.scale, old.offset) == (new.scale, new.offset)
 }
 
-/// Publishes tags, either to a broker as `PREFIX/segment/device/tag`, or to EPICS clients as `PREFIXsegment:device:tag`.
+/// Publishes tags, either to a broker as `PREFIX/segment/device/tag`, or to EPICS clients as
+/// `PREFIXsegment:device:tag`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PublishSpec {
     /// The broker's `host:port`. It is empty if `epics` is set.
@@ -121,8 +133,8 @@ keys! {
     /// The `host:port` of the broker.
     "mqtt" => self.mqtt: text().required("\"broker.lab:1883\"").when(|case| !case.is_epics),
     "mqtt" => self.mqtt: text().when(|case| case.is_epics).refused(),
-    /// The start of all topics or PV names. For MQTT, it must not start with `$` or end with `/`. For EPICS, each table needs its own.
-    /// Default: `"labkeeper"` for MQTT, `"LK:"` for EPICS
+    /// The start of all topics or PV names. For MQTT, it must not start with `$` or end with `/`.
+    /// For EPICS, each table needs its own. Default: `"labkeeper"` for MQTT, `"LK:"` for EPICS
     "prefix" => self.prefix: text().always_written(),
     /// [Globs](../site-toml.md#types) that select the tags to publish. Default: all
     "tags" => self.tags: list(text()),

@@ -20,7 +20,8 @@ pub struct MailSpec {
     pub password: Option<Name>,
 }
 
-/// A URL that receives JSON messages by POST. The URL is a credential, because knowing it is enough to post.
+/// A URL that receives JSON messages by POST. The URL is a credential, because knowing it is enough
+/// to post.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Webhook {
     /// The URL itself.
@@ -54,23 +55,28 @@ keys! {
         pub email: Vec<String> => "email": list(text()),
         /// The lowest priority that is sent.
         pub min_priority: Priority => "min_priority": keyword(&Priority::ALL),
-        /// The segments whose alarms are sent. If this is set, system alarms are not sent. Default: all
+        /// The segments whose alarms are sent. If this is set, system alarms are not sent. Default:
+        /// all
         pub segments: Vec<Name> => "segments": list(name()),
         // The start and the end, in minutes since midnight.
-        /// The hours in which the route is active, in UTC, such as `"18:00-08:00"`. The range may span midnight. Default: always
+        /// The hours in which the route is active, in UTC, such as `"18:00-08:00"`. The range may
+        /// span midnight. Default: always
         pub hours: Option<(u16, u16)> => "hours": hours(),
         /// Whether the end of an alarm is sent too.
         pub resolved: bool => "resolved": flag(),
-        /// Whether the webhook receives [batches](../../guides/notifications.md#batching), as email recipients do.
+        /// Whether the webhook receives [batches](../../guides/notifications.md#batching), as email
+        /// recipients do.
         pub together: bool => "together": flag(),
-        /// A [JSON template](../../guides/notifications.md#send-to-a-chat-service) for the webhook, such as `'{"text": "{text}"}'`.
-        /// Default: the standard format
+        /// A [JSON template](../../guides/notifications.md#send-to-a-chat-service) for the webhook,
+        /// such as `'{"text": "{text}"}'`. Default: the standard format
         pub template: Option<String> => "template": text(),
-        /// Up to 32 [HTTP headers](../../guides/notifications.md#authenticate-to-a-webhook) for the webhook. `Connection`,
-        /// `Content-Length`, `Host`, `Idempotency-Key` and `Transfer-Encoding` are refused.
+        /// Up to 32 [HTTP headers](../../guides/notifications.md#authenticate-to-a-webhook) for the
+        /// webhook. `Connection`, `Content-Length`, `Host`, `Idempotency-Key` and
+        /// `Transfer-Encoding` are refused.
         pub headers: BTreeMap<String, HeaderSource> => "headers": entries(Format::Headers, header()),
-        /// The body of a [successful response](../../guides/notifications.md#detect-errors-in-a-200-response), or a JSON object with some
-        /// of its members. Default: any body that is not a known error
+        /// The body of a [successful
+        /// response](../../guides/notifications.md#detect-errors-in-a-200-response), or a JSON
+        /// object with some of its members. Default: any body that is not a known error
         pub success: Option<String> => "success": text(),
     }
 }
@@ -83,7 +89,8 @@ keys! {
     "from" => self.from: text().required("\"lab@example.org\""),
     /// Uses STARTTLS, or implicit TLS on port 465. `false` is refused if `user` is set.
     "tls" => self.tls: flag(),
-    /// The user name for [SMTP authentication](../../guides/notifications.md#configure-smtp-authentication).
+    /// The user name for [SMTP
+    /// authentication](../../guides/notifications.md#configure-smtp-authentication).
     "user" => self.user: text(),
     /// The password. It requires `user`. Default: the node's `mail_password_file`
     "password" => self.password: secret(),
@@ -98,19 +105,42 @@ impl RouteSpec {
             let (hour, minute) = (hour.parse::<u16>().ok()?, minute.parse::<u16>().ok()?);
             (hour < 24 && minute < 60).then(|| hour * 60 + minute)
         };
-        text.split_once('-').and_then(|(from, until)| Some((minute(from)?, minute(until)?)))
+        text.split_once('-')
+            .and_then(|(from, until)| Some((minute(from)?, minute(until)?)))
     }
 }
 
 fn hours() -> Kind<(u16, u16)> {
     let clock = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
-    let get = move |(from, until): &(u16, u16)| Setting::Word(format!("{}-{}", clock(*from), clock(*until)));
-    kind(Format::Hours, get, |setting| RouteSpec::parse_hours(&setting.into_string()?))
+    let get = move |(from, until): &(u16, u16)| {
+        Setting::Word(format!("{}-{}", clock(*from), clock(*until)))
+    };
+    kind(Format::Hours, get, |setting| {
+        RouteSpec::parse_hours(&setting.into_string()?)
+    })
 }
 
 fn webhook() -> Kind<Webhook> {
-    let url = text().map(|it| if let Webhook::Url(url) = it { Some(url.clone()) } else { None }, |url| Some(Webhook::Url(url)));
-    url.or(secret().map(|it| if let Webhook::Secret(name) = it { Some(name.clone()) } else { None }, |name| Some(Webhook::Secret(name))))
+    let url = text().map(
+        |it| {
+            if let Webhook::Url(url) = it {
+                Some(url.clone())
+            } else {
+                None
+            }
+        },
+        |url| Some(Webhook::Url(url)),
+    );
+    url.or(secret().map(
+        |it| {
+            if let Webhook::Secret(name) = it {
+                Some(name.clone())
+            } else {
+                None
+            }
+        },
+        |name| Some(Webhook::Secret(name)),
+    ))
 }
 
 fn header() -> Kind<HeaderSource> {

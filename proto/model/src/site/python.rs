@@ -1,4 +1,5 @@
-//! The configuration of a device whose driver is a Python class. It refers to code that is installed on each host and never contains code.
+//! The configuration of a device whose driver is a Python class. It refers to code that is
+//! installed on each host and never contains code.
 
 use super::DeviceSpec;
 use super::keys::kinds::*;
@@ -16,7 +17,8 @@ pub enum PythonLink {
     Tcp,
     /// The driver process opens its own connection. The process lives only as long as the lease.
     Own,
-    /// A process on another computer owns the connection. The driver host at the device's address compares epochs.
+    /// A process on another computer owns the connection. The driver host at the device's address
+    /// compares epochs.
     Host,
     /// Like [`Self::Own`], but the runtime opens the VISA resource that the device's address names.
     Visa,
@@ -41,7 +43,16 @@ impl PythonLink {
     /// Parses the keyword in a site file.
     #[must_use]
     pub fn parse(keyword: &str) -> Option<Self> {
-        [Self::None, Self::Tcp, Self::Own, Self::Host, Self::Visa, Self::Serial].into_iter().find(|link| link.as_str() == keyword)
+        [
+            Self::None,
+            Self::Tcp,
+            Self::Own,
+            Self::Host,
+            Self::Visa,
+            Self::Serial,
+        ]
+        .into_iter()
+        .find(|link| link.as_str() == keyword)
     }
 
     /// Returns whether the node connects to the device's address.
@@ -56,12 +67,19 @@ impl PythonLink {
         matches!(self, Self::Visa | Self::Serial)
     }
 
-    /// Splits a link in a site file into its kind, its address and its options. A missing part is empty.
+    /// Splits a link in a site file into its kind, its address and its options. A missing part is
+    /// empty.
     #[must_use]
     pub fn split(text: &str) -> Option<(Self, &str, &str)> {
-        let Some((scheme, rest)) = text.split_once("://") else { return Some((Self::parse(text)?, "", "")) };
+        let Some((scheme, rest)) = text.split_once("://") else {
+            return Some((Self::parse(text)?, "", ""));
+        };
         let (address, options) = rest.split_once('?').unwrap_or((rest, ""));
-        Some((Self::parse(scheme).filter(|_| !address.is_empty())?, address, options))
+        Some((
+            Self::parse(scheme).filter(|_| !address.is_empty())?,
+            address,
+            options,
+        ))
     }
 }
 
@@ -76,8 +94,8 @@ keys! {
         pub digest: String => "digest": text().required("the digest that `labkeeper driver tags` writes"),
         /// The name of the class, without a module.
         pub class: String => "class": text().required("\"Furnace\""),
-        /// Up to 64 arguments for `__init__`: numbers, booleans or strings. Every viewer can see them. Not allowed with a `host://` link,
-        /// where the host takes `--set`.
+        /// Up to 64 arguments for `__init__`: numbers, booleans or strings. Every viewer can see
+        /// them. Not allowed with a `host://` link, where the host takes `--set`.
         pub settings: BTreeMap<String, Value> => "settings": entries(Format::PythonSettings, value()),
         /// How long the class's `open()` may take. Default: 10 s more than the device's `timeout`
         pub open_timeout: Option<Duration> => "open_timeout": duration().between(MILLISECOND, INTERVAL_MAX),
@@ -94,10 +112,14 @@ impl PythonOptions {
     /// Returns whether a text is a valid digest, which also guarantees that it is not a path.
     #[must_use]
     pub fn is_digest(text: &str) -> bool {
-        text.len() == Self::DIGEST_LEN && text.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+        text.len() == Self::DIGEST_LEN
+            && text
+                .bytes()
+                .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
     }
 
-    /// Returns a placeholder address for a device that has none, because buses are identified by address.
+    /// Returns a placeholder address for a device that has none, because buses are identified by
+    /// address.
     #[must_use]
     pub fn placeholder_address(device: &Name) -> String {
         format!("python:{device}")
@@ -107,18 +129,27 @@ impl PythonOptions {
 keys! {
     pub(super) PYTHON_DEVICE: DeviceSpec = DeviceSpec::default();
     ".." => self.python: group(&PYTHON_CLASS),
-    /// `"tcp://HOST:PORT"`, `"visa://ADDRESS"`, `"serial://PORT"`, `"host://HOST:PORT"`, `"own"`, or `"none"` for a program. See
-    /// [Links to instruments](../../guides/python-links.md).
+    /// `"tcp://HOST:PORT"`, `"visa://ADDRESS"`, `"serial://PORT"`, `"host://HOST:PORT"`, `"own"`,
+    /// or `"none"` for a program. See [Links to instruments](../../guides/python-links.md).
     "link": custom(Format::Link, link_setting, set_link).required("\"tcp://10.1.0.40:4001\""),
 }
 
 fn link_setting(device: &DeviceSpec) -> Setting {
-    let Some(PythonOptions { link, link_options, .. }) = &device.python else { return Setting::Absent };
+    let Some(PythonOptions {
+        link, link_options, ..
+    }) = &device.python
+    else {
+        return Setting::Absent;
+    };
     if matches!(link, PythonLink::Own | PythonLink::None) {
         return Setting::word(link.as_str());
     }
     let location = format!("{}://{}", link.as_str(), device.address);
-    Setting::Word(if link_options.is_empty() { location } else { location + "?" + link_options })
+    Setting::Word(if link_options.is_empty() {
+        location
+    } else {
+        location + "?" + link_options
+    })
 }
 
 fn set_link(device: &mut DeviceSpec, setting: Setting) {

@@ -1,7 +1,8 @@
 //! Modbus register addresses and value types.
 //!
-//! Source: MODBUS Application Protocol Specification V1.1b3, sections 4.3 (four tables) and 4.4 (zero-based
-//! addressing in the PDU). The order of words in values of several registers is not standardised.
+//! Source: MODBUS Application Protocol Specification V1.1b3, sections 4.3 (four tables) and 4.4
+//! (zero-based addressing in the PDU). The order of words in values of several registers is not
+//! standardised.
 
 use std::fmt;
 
@@ -52,7 +53,8 @@ pub struct Register {
 }
 
 impl Register {
-    /// Parses `coil:0`, `discrete:0`, `input:0` or `holding:0`; the address may be hexadecimal: `input:0x0100`.
+    /// Parses `coil:0`, `discrete:0`, `input:0` or `holding:0`; the address may be hexadecimal:
+    /// `input:0x0100`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (table, address) = text.split_once(':')?;
@@ -63,8 +65,12 @@ impl Register {
             "holding" => Table::Holding,
             _ => return None,
         };
-        let (digits, radix) = address.strip_prefix("0x").map_or((address, 10), |digits| (digits, 16));
-        let address = u16::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with('+'))?;
+        let (digits, radix) = address
+            .strip_prefix("0x")
+            .map_or((address, 10), |digits| (digits, 16));
+        let address = u16::from_str_radix(digits, radix)
+            .ok()
+            .filter(|_| !digits.starts_with('+'))?;
         Some(Self { table, address })
     }
 }
@@ -100,7 +106,8 @@ pub enum ValueType {
     Bcd16,
     /// Eight decimal digits of four bits each, two registers.
     Bcd32,
-    /// A string with two bytes per register, high byte first, padded with zeros. The number is its length in bytes.
+    /// A string with two bytes per register, high byte first, padded with zeros. The number is its
+    /// length in bytes.
     Text(u16),
 }
 
@@ -108,7 +115,8 @@ impl ValueType {
     /// Maximum length of a string in bytes: one read request can fetch 125 registers of two bytes.
     pub const TEXT_LEN_MAX: u16 = 250;
 
-    /// Parses the keyword in a site file: `bool i16 u16 i32 u32 i64 u64 f32 f64 bcd16 bcd32 string(N)`.
+    /// Parses the keyword in a site file: `bool i16 u16 i32 u32 i64 u64 f32 f64 bcd16 bcd32
+    /// string(N)`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Some(match text {
@@ -124,8 +132,14 @@ impl ValueType {
             "bcd16" => Self::Bcd16,
             "bcd32" => Self::Bcd32,
             _ => {
-                let n: u16 = text.strip_prefix("string(")?.strip_suffix(')')?.parse().ok()?;
-                (1..=Self::TEXT_LEN_MAX).contains(&n).then_some(Self::Text(n))?
+                let n: u16 = text
+                    .strip_prefix("string(")?
+                    .strip_suffix(')')?
+                    .parse()
+                    .ok()?;
+                (1..=Self::TEXT_LEN_MAX)
+                    .contains(&n)
+                    .then_some(Self::Text(n))?
             }
         })
     }
@@ -143,7 +157,17 @@ impl ValueType {
 
     #[must_use]
     pub const fn is_integer(self) -> bool {
-        matches!(self, Self::I16 | Self::U16 | Self::I32 | Self::U32 | Self::I64 | Self::U64 | Self::Bcd16 | Self::Bcd32)
+        matches!(
+            self,
+            Self::I16
+                | Self::U16
+                | Self::I32
+                | Self::U32
+                | Self::I64
+                | Self::U64
+                | Self::Bcd16
+                | Self::Bcd32
+        )
     }
 
     /// Returns whether the type is an integer or a float.
@@ -154,7 +178,10 @@ impl ValueType {
 
     /// Returns the smallest and largest raw value of the type, or `None` for booleans and strings.
     #[must_use]
-    #[expect(clippy::cast_precision_loss, reason = "limits of 64-bit integers are compared in f64 and then exactly at encoding")]
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "limits of 64-bit integers are compared in f64 and then exactly at encoding"
+    )]
     pub fn raw_range(self) -> Option<(f64, f64)> {
         Some(match self {
             Self::I16 => (f64::from(i16::MIN), f64::from(i16::MAX)),
@@ -214,17 +241,46 @@ mod tests {
     #[test]
     fn registers_parse_and_print() {
         let register = Register::parse("holding:10").expect("a register");
-        assert_eq!(register, Register { table: Table::Holding, address: 10 });
+        assert_eq!(
+            register,
+            Register {
+                table: Table::Holding,
+                address: 10
+            }
+        );
         assert_eq!(register.to_string(), "holding:10");
-        for bad in ["holding", "holding:", "holding:-1", "holding:+1", "holding:65536", "register:1"] {
+        for bad in [
+            "holding",
+            "holding:",
+            "holding:-1",
+            "holding:+1",
+            "holding:65536",
+            "register:1",
+        ] {
             assert_eq!(Register::parse(bad), None, "{bad}");
         }
     }
 
     #[test]
     fn types_parse_and_print() {
-        for keyword in ["bool", "i16", "u16", "i32", "u32", "i64", "u64", "f32", "f64", "bcd16", "bcd32", "string(12)"] {
-            assert_eq!(ValueType::parse(keyword).expect(keyword).to_string(), keyword);
+        for keyword in [
+            "bool",
+            "i16",
+            "u16",
+            "i32",
+            "u32",
+            "i64",
+            "u64",
+            "f32",
+            "f64",
+            "bcd16",
+            "bcd32",
+            "string(12)",
+        ] {
+            assert_eq!(
+                ValueType::parse(keyword).expect(keyword).to_string(),
+                keyword
+            );
         }
         assert_eq!(ValueType::parse("string(0)"), None);
         assert_eq!(ValueType::parse("string(251)"), None);

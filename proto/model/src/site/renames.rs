@@ -16,16 +16,29 @@ pub struct Rename {
 pub type Renames = BTreeMap<TagPath, Rename>;
 
 impl SiteSpec {
-    /// Returns the former names that stand for exactly one tag. The name of a configured tag always stands for that tag.
+    /// Returns the former names that stand for exactly one tag. The name of a configured tag always
+    /// stands for that tag.
     #[must_use]
     pub fn renames(&self) -> Renames {
         let mut found: BTreeMap<TagPath, Option<Rename>> = BTreeMap::new();
         for (path, _, spec) in self.tags() {
-            for former in spec.was.iter().filter(|former| self.tag(&former.tag).is_none()) {
-                let rename = found.entry(former.tag.clone()).or_insert_with(|| Some(Rename { tag: path.clone(), factor: former.factor }));
+            for former in spec
+                .was
+                .iter()
+                .filter(|former| self.tag(&former.tag).is_none())
+            {
+                let rename = found.entry(former.tag.clone()).or_insert_with(|| {
+                    Some(Rename {
+                        tag: path.clone(),
+                        factor: former.factor,
+                    })
+                });
                 rename.take_if(|first| first.tag != path);
             }
         }
-        found.into_iter().filter_map(|(former, rename)| Some((former, rename?))).collect()
+        found
+            .into_iter()
+            .filter_map(|(former, rename)| Some((former, rename?)))
+            .collect()
     }
 }

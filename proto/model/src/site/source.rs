@@ -1,15 +1,21 @@
-//! A tag's source: where its readings come from and where its setpoints go. It is the only driver-specific part of a tag.
+//! A tag's source: where its readings come from and where its setpoints go. It is the only
+//! driver-specific part of a tag.
 
 use super::keys::kinds::*;
-use super::{DriverKind, LineSource, MqttSource, Register, RegisterSource, TagSpec, VariableSource, line, modbus, mqtt, variable};
+use super::{
+    DriverKind, LineSource, MqttSource, Register, RegisterSource, TagSpec, VariableSource, line,
+    modbus, mqtt, variable,
+};
 use std::fmt;
 
-/// The driver-specific configuration of one tag. In a validated configuration, each source matches its device's driver.
+/// The driver-specific configuration of one tag. In a validated configuration, each source matches
+/// its device's driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     /// Registers or coils of a Modbus device.
     Register(RegisterSource),
-    /// Commands of a line-based protocol. Boxed because most tags of a large site are registers, which need a tenth of the memory.
+    /// Commands of a line-based protocol. Boxed because most tags of a large site are registers,
+    /// which need a tenth of the memory.
     Line(Box<LineSource>),
     /// MQTT topics.
     Mqtt(Box<MqttSource>),
@@ -27,32 +33,56 @@ pub enum Source {
 impl Source {
     #[must_use]
     pub const fn register(&self) -> Option<&RegisterSource> {
-        if let Self::Register(register) = self { Some(register) } else { None }
+        if let Self::Register(register) = self {
+            Some(register)
+        } else {
+            None
+        }
     }
 
     #[must_use]
     pub fn line(&self) -> Option<&LineSource> {
-        if let Self::Line(line) = self { Some(line) } else { None }
+        if let Self::Line(line) = self {
+            Some(line)
+        } else {
+            None
+        }
     }
 
     #[must_use]
     pub fn mqtt(&self) -> Option<&MqttSource> {
-        if let Self::Mqtt(topic) = self { Some(topic) } else { None }
+        if let Self::Mqtt(topic) = self {
+            Some(topic)
+        } else {
+            None
+        }
     }
 
     #[must_use]
     pub fn variable(&self) -> Option<&VariableSource> {
-        if let Self::Variable(variable) = self { Some(variable) } else { None }
+        if let Self::Variable(variable) = self {
+            Some(variable)
+        } else {
+            None
+        }
     }
 
     const fn is_pushed(&self) -> Option<bool> {
-        if let Self::Method { is_pushed } = self { Some(*is_pushed) } else { None }
+        if let Self::Method { is_pushed } = self {
+            Some(*is_pushed)
+        } else {
+            None
+        }
     }
 
     /// Returns the expression, if the tag is computed.
     #[must_use]
     pub fn expression(&self) -> Option<&str> {
-        if let Self::Expression(text) = self { Some(text) } else { None }
+        if let Self::Expression(text) = self {
+            Some(text)
+        } else {
+            None
+        }
     }
 }
 
@@ -87,15 +117,27 @@ impl From<VariableSource> for Source {
 }
 
 impl fmt::Display for Source {
-    /// Formats the source as the device's manual names it: `holding:12.3`, `MEAS:VOLT?`, `weather/state`.
+    /// Formats the source as the device's manual names it: `holding:12.3`, `MEAS:VOLT?`,
+    /// `weather/state`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Register(register) => register.fmt(f),
-            Self::Line(line) => f.write_str(line.ask.as_deref().or(line.write.as_deref()).unwrap_or_default()),
+            Self::Line(line) => f.write_str(
+                line.ask
+                    .as_deref()
+                    .or(line.write.as_deref())
+                    .unwrap_or_default(),
+            ),
             Self::Variable(variable) => f.write_str(variable.name()),
             Self::Expression(text) => f.write_str(text),
             Self::Method { is_pushed } => f.write_str(if *is_pushed { "pushed" } else { "method" }),
-            Self::Mqtt(topic) => f.write_str(topic.topic.as_deref().or(topic.publish.as_deref()).unwrap_or_default()),
+            Self::Mqtt(topic) => f.write_str(
+                topic
+                    .topic
+                    .as_deref()
+                    .or(topic.publish.as_deref())
+                    .unwrap_or_default(),
+            ),
         }
     }
 }
@@ -120,6 +162,12 @@ keys! {
 }
 
 /// The keys of one variant of [`Source`].
-fn source<V: Clone + Into<Source>>(section: &'static Section<V>, variant: fn(&Source) -> Option<&V>) -> Kind<Source> {
-    group(section).map(move |source| variant(source).cloned(), |keys| Some(keys.into()))
+fn source<V: Clone + Into<Source>>(
+    section: &'static Section<V>,
+    variant: fn(&Source) -> Option<&V>,
+) -> Kind<Source> {
+    group(section).map(
+        move |source| variant(source).cloned(),
+        |keys| Some(keys.into()),
+    )
 }

@@ -1,5 +1,6 @@
-//! Options that take memory only if they differ from their default. A device uses the options of one driver, and a node holds several
-//! copies of each device. Most tags have no display options (ADR 0073).
+//! Options that take memory only if they differ from their default. A device uses the options of
+//! one driver, and a node holds several copies of each device. Most tags have no display options
+//! (ADR 0073).
 
 use super::{LineOptions, MqttOptions, ServerOptions, TagDisplay};
 use std::fmt;

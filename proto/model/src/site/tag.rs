@@ -2,8 +2,8 @@
 
 use super::keys::kinds::*;
 use super::{
-    AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, Register, Source, Sparse, TagDisplay, ValueType, alarm, array, check, codes, display,
-    motion, source,
+    AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, Register, Source, Sparse, TagDisplay,
+    ValueType, alarm, array, check, codes, display, motion, source,
 };
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
@@ -20,7 +20,11 @@ pub enum Access {
 
 impl Access {
     /// All variants with their keywords in a site file.
-    pub const KEYWORDS: &[(Self, &str)] = &[(Self::Read, "r"), (Self::ReadWrite, "rw"), (Self::Write, "w")];
+    pub const KEYWORDS: &[(Self, &str)] = &[
+        (Self::Read, "r"),
+        (Self::ReadWrite, "rw"),
+        (Self::Write, "w"),
+    ];
 
     /// Returns whether the tag is polled.
     #[must_use]
@@ -47,17 +51,20 @@ keys! {
 }
 
 keys! {
-    /// How a write is verified: `readback` must be within `tolerance` of the setpoint before `timeout` has passed.
+    /// How a write is verified: `readback` must be within `tolerance` of the setpoint before
+    /// `timeout` has passed.
     #[derive(Clone, Debug, PartialEq)]
     pub struct Verify in VERIFY {
         /// A readable tag of the same device that shows the effect. It can be the tag itself.
         pub readback: Name = placeholder() => "readback": name().required("\"the tag that shows the effect\""),
         /// The largest absolute difference that counts as equal, in the tag's unit.
         pub tolerance: f64 => "tolerance": number().not_negative().required("0.05"),
-        /// How long to wait for the `readback` tag to match the written value. With `done`, the default is 1 h.
+        /// How long to wait for the `readback` tag to match the written value. With `done`, the
+        /// default is 1 h.
         pub timeout: Duration = TagSpec::VERIFY_TIMEOUT_DEFAULT
             => "timeout": duration().between(MILLISECOND, INTERVAL_MAX).always_written(),
-        /// The tolerance as a fraction of the setpoint, for a tag that spans several decades. The larger of the two tolerances applies.
+        /// The tolerance as a fraction of the setpoint, for a tag that spans several decades. The
+        /// larger of the two tolerances applies.
         pub relative: f64 => "relative": number().not_negative().omitted_if_zero(),
     }
 }
@@ -78,33 +85,41 @@ pub enum Takeover {
 
 impl Takeover {
     /// All variants with their keywords in a site file.
-    pub const KEYWORDS: &[(Self, &str)] =
-        &[(Self::Adopt, "adopt"), (Self::Reassert, "reassert"), (Self::Safe, "safe"), (Self::Hold, "hold")];
+    pub const KEYWORDS: &[(Self, &str)] = &[
+        (Self::Adopt, "adopt"),
+        (Self::Reassert, "reassert"),
+        (Self::Safe, "safe"),
+        (Self::Hold, "hold"),
+    ];
 }
 
 keys! {
-    /// Marks a tag as an action: a write triggers something that must not be repeated, such as a pulse or a start. An action has no desired
-    /// value.
+    /// Marks a tag as an action: a write triggers something that must not be repeated, such as a
+    /// pulse or a start. An action has no desired value.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct ActionSpec in ACTION {
-        /// Another tag of the device that counts the executions. It must be a readable, unscaled integer.
+        /// Another tag of the device that counts the executions. It must be a readable, unscaled
+        /// integer.
         pub probe: Option<Name> => "probe": name(),
-        /// The longest time from the write until the counter changes. `site check` warns if a probe has no `within`. Default: `"10s"`
+        /// The longest time from the write until the counter changes. `site check` warns if a probe
+        /// has no `within`. Default: `"10s"`
         pub within: Option<Duration> => "within": duration().at_most(check::safeguards::WITHIN_MAX),
-        /// For a [Python driver](../../guides/python-actions.md) or an [OPC UA method](../../guides/opcua.md#methods): how long the method
-        /// may run. Default: the device's `timeout`
+        /// For a [Python driver](../../guides/python-actions.md) or an [OPC UA
+        /// method](../../guides/opcua.md#methods): how long the method may run. Default: the
+        /// device's `timeout`
         pub timeout: Option<Duration> => "timeout": duration().between(MILLISECOND, check::safeguards::ACTION_TIMEOUT_MAX),
-        /// For a Python driver: the names of the method's parameters, in order, at most 64. `driver tags` writes them.
+        /// For a Python driver: the names of the method's parameters, in order, at most 64.
+        /// `driver tags` writes them.
         pub parameters: Vec<String> => "parameters": list(text()),
-        /// Rejects a run without a value, which otherwise writes true or 1. An import sets it for a method or a command that has an
-        /// argument.
+        /// Rejects a run without a value, which otherwise writes true or 1. An import sets it for a
+        /// method or a command that has an argument.
         pub needs_value: bool => "needs_value": flag(),
     }
 }
 
 impl ActionSpec {
-    /// The default for `within`. It is longer than the stroke of a typical valve, shutter or sample changer, and equal to a command's
-    /// default deadline.
+    /// The default for `within`. It is longer than the stroke of a typical valve, shutter or sample
+    /// changer, and equal to a command's default deadline.
     pub const WITHIN_DEFAULT: Duration = Duration::from_secs(10);
 
     #[must_use]
@@ -125,10 +140,11 @@ keys! {
 }
 
 keys! {
-    /// Selects the readings that are recorded in a tag's history: each change, and an unchanged reading periodically.
+    /// Selects the readings that are recorded in a tag's history: each change, and an unchanged
+    /// reading periodically.
     ///
-    /// The default records every change, because even a small one may matter later. It records an unchanged reading once a minute, because
-    /// a gap would be ambiguous.
+    /// The default records every change, because even a small one may matter later. It records an
+    /// unchanged reading once a minute, because a gap would be ambiguous.
     #[derive(Clone, Copy, Debug, PartialEq)]
     pub struct Recording in RECORD {
         /// The interval at which an unchanged value is recorded.
@@ -144,13 +160,15 @@ keys! {
     #[derive(Clone, Debug, PartialEq)]
     pub struct TagSpec in pub TAG {
         pub source: Source = Register { table: super::Table::Input, address: 0 }.into() => "..": group(&source::SOURCE),
-        /// `bool`, `i16`, `u16`, `i32`, `u32`, `i64`, `u64`, `f32`, `f64`, or `string(N)` with 1 to 250 bytes. Modbus also has `bcd16` and
-        /// `bcd32`. An [array tag](tags.md#array-tags) has `array(E)`. A computed tag has `bool` or `f64`, which is its default.
+        /// `bool`, `i16`, `u16`, `i32`, `u32`, `i64`, `u64`, `f32`, `f64`, or `string(N)` with 1 to
+        /// 250 bytes. Modbus also has `bcd16` and `bcd32`. An [array tag](tags.md#array-tags) has
+        /// `array(E)`. A computed tag has `bool` or `f64`, which is its default.
         pub value_type: ValueType = ValueType::U16
             => "type": custom(Format::TagType, TagSpec::type_setting, TagSpec::set_type).required("\"f32\"")
                 .when(|case| !case.has_default_type),
-        /// The polling interval of this tag. With `false`, a read-only tag is
-        /// [read only on request](../../guides/arrays.md#read-a-tag-only-on-request). Not allowed for MQTT. Default: the device's `poll`
+        /// The polling interval of this tag. With `false`, a read-only tag is [read only on
+        /// request](../../guides/arrays.md#read-a-tag-only-on-request). Not allowed for MQTT.
+        /// Default: the device's `poll`
         pub poll: Option<Duration>
             => "poll": custom(Format::Poll, TagSpec::poll_setting, TagSpec::set_poll).between(POLL_MIN, INTERVAL_MAX),
         /// Free text.
@@ -159,64 +177,77 @@ keys! {
         pub access: Access => "access": keyword(Access::KEYWORDS),
         /// The engineering unit, such as `"degC"`.
         pub unit: String => "unit": text(),
-        /// The factor in value = raw x scale + offset. It must not be 0. Modbus also accepts [a table](modbus.md#modbus-tags).
+        /// The factor in value = raw x scale + offset. It must not be 0. Modbus also accepts [a
+        /// table](modbus.md#modbus-tags).
         pub scale: f64 = 1.0 => "scale": number().when(|case| !case.has_exponent),
         /// The offset in value = raw x scale + offset.
         pub offset: f64 => "offset": number(),
-        /// The smallest change that is sent to clients, in the tag's unit. It does not affect the history, interlocks, alarms or computed
-        /// tags.
+        /// The smallest change that is sent to clients, in the tag's unit. It does not affect the
+        /// history, interlocks, alarms or computed tags.
         pub deadband: f64 => "deadband": number().not_negative(),
-        /// A setpoint outside this [range](tags.md#ranges) is refused. Default: the range of the type
+        /// A setpoint outside this [range](tags.md#ranges) is refused. Default: the range of the
+        /// type
         pub limits: Option<Limits> => "limits": table(&RANGE),
         /// The [verification](tags.md#verification) of a write. Default: reads the tag itself back
         pub verify: Option<Verify> => "verify": table(&VERIFY),
-        /// The action of the same device that [stops a move](../../concepts/commands.md#stop). It is run with true or 1, and cannot have
-        /// `select` or a `timeout`.
+        /// The action of the same device that [stops a move](../../concepts/commands.md#stop). It
+        /// is run with true or 1, and cannot have `select` or a `timeout`.
         pub stop: Option<Name> => "stop": name(),
         /// The tag of the same device that shows the [end of a move](tags.md#end-of-a-move).
         pub done: Option<Done> => "done": motion::done(),
-        /// The [policy of a new owner](../../concepts/failover.md#takeover-policies). `adopt` keeps the device's value. `reassert` writes
-        /// the setpoint again if the device differs. `safe` writes the safe value. `hold` blocks writes until an operator confirms.
+        /// The [policy of a new owner](../../concepts/failover.md#takeover-policies). `adopt` keeps
+        /// the device's value. `reassert` writes the setpoint again if the device differs. `safe`
+        /// writes the safe value. `hold` blocks writes until an operator confirms.
         pub takeover: Takeover => "takeover": keyword(Takeover::KEYWORDS),
-        /// The harmless value. Interlocks, `takeover = "safe"` and `on_lease_loss = "safe"` write it.
+        /// The harmless value. Interlocks, `takeover = "safe"` and `on_lease_loss = "safe"` write
+        /// it.
         pub safe: Option<Value> => "safe": value(),
-        /// If true, the tag is [held after an unplanned takeover](../../concepts/fencing.md#dangerous-tags) when only the lease protects
-        /// its device.
+        /// If true, the tag is [held after an unplanned
+        /// takeover](../../concepts/fencing.md#dangerous-tags) when only the lease protects its
+        /// device.
         pub dangerous: bool => "dangerous": flag(),
-        /// If false, a [lost setpoint](../../concepts/commands.md#lost-setpoints) of this tag is shown, but raises no alarm.
+        /// If false, a [lost setpoint](../../concepts/commands.md#lost-setpoints) of this tag is
+        /// shown, but raises no alarm.
         pub setpoint_alarm: bool = true => "setpoint_alarm": flag(),
-        /// If true, [only operators can measure](../../concepts/reading.md#measurements-with-side-effects) this tag.
+        /// If true, [only operators can
+        /// measure](../../concepts/reading.md#measurements-with-side-effects) this tag.
         pub measure_needs_operate: bool => "measure_needs_operate": flag(),
         /// The tag's [alarms](alarms.md).
         pub alarms: Vec<AlarmSpec> => "alarms": list(table(&alarm::ALARM)),
         /// Makes the tag an [action](tags.md#actions).
         pub action: Option<ActionSpec> => "action": flag_or_table(&ACTION),
-        /// Requires a [selection](../../concepts/commands.md#select-before-operate) before each command, except for the safe value. With
-        /// `true`, a selection lasts 10 s. Keep it shorter than the device's own selection timeout.
+        /// Requires a [selection](../../concepts/commands.md#select-before-operate) before each
+        /// command, except for the safe value. With `true`, a selection lasts 10 s. Keep it shorter
+        /// than the device's own selection timeout.
         pub select: Option<Duration> => "select": select().between(MILLISECOND, check::safeguards::SELECT_MAX),
-        /// Requires a [second user](../../concepts/commands.md#two-person-approval) to countersign the selection. It needs a `select` that
-        /// is long enough, such as `"2m"`.
+        /// Requires a [second user](../../concepts/commands.md#two-person-approval) to countersign
+        /// the selection. It needs a `select` that is long enough, such as `"2m"`.
         pub two_person: bool => "two_person": flag(),
-        /// The maximum rate at which a setpoint is [approached](../../concepts/commands.md#ramps), in units per second.
+        /// The maximum rate at which a setpoint is [approached](../../concepts/commands.md#ramps),
+        /// in units per second.
         pub ramp_per_s: Option<f64> => "ramp": number().not_negative(),
         // `None` disables recording.
         /// `false` records nothing. A table sets `every` and `deadband`.
         pub record: Option<Recording> = Some(Recording::default()) => "record": flag_or_table(&RECORD),
-        /// The tag's former names, latest first. The tag's history includes the earlier samples that were recorded under those names.
-        /// [Presets and screens](../../guides/presets.md#renamed-tags) follow the rename.
+        /// The tag's former names, latest first. The tag's history includes the earlier samples
+        /// that were recorded under those names. [Presets and
+        /// screens](../../guides/presets.md#renamed-tags) follow the rename.
         pub was: Vec<FormerName> => "was": list(former_name()),
-        /// The [age](../../concepts/reading.md#detect-an-old-value) at which a value is `uncertain:stale`. Not allowed for arrays and
-        /// computed tags. Default: the device's `max_age`
+        /// The [age](../../concepts/reading.md#detect-an-old-value) at which a value is
+        /// `uncertain:stale`. Not allowed for arrays and computed tags. Default: the device's
+        /// `max_age`
         pub max_age: Option<Duration> => "max_age": duration().between(POLL_MIN, check::driver::AGE_MAX),
         // If it is set, `value_type` is `ArraySpec::SUMMARY_TYPE`.
         pub array: Option<ArraySpec> => "..": group(&array::ARRAY).when(|case| case.type_name.starts_with("array")),
-        /// [Labels](tags.md#labels) for the codes of an unscaled integer, such as `{ 0 = "off", 4 = "fault" }`.
+        /// [Labels](tags.md#labels) for the codes of an unscaled integer, such as
+        /// `{ 0 = "off", 4 = "fault" }`.
         pub labels: Labels => "labels": codes::labels().when(|case| case.type_name != "bool"),
         pub display: Sparse<TagDisplay> => "..": group(&display::DISPLAY),
-        /// A reading outside this [range](tags.md#ranges) is `uncertain:out_of_range`. Default: all values
+        /// A reading outside this [range](tags.md#ranges) is `uncertain:out_of_range`. Default: all
+        /// values
         pub valid: Option<Limits> => "valid": table(&RANGE),
-        /// Raw numbers that mean `bad:no_value`, such as `[0x7FFF]`. `true` stands for the minimum of a signed type, the maximum of an
-        /// unsigned type, or NaN.
+        /// Raw numbers that mean `bad:no_value`, such as `[0x7FFF]`. `true` stands for the minimum
+        /// of a signed type, the maximum of an unsigned type, or NaN.
         pub invalid: NoValueCodes = NoValueCodes::Never => "invalid": codes::no_value_codes(),
         /// Whether the tag is never polled, and is read only when a client measures it.
         pub on_request: bool,
@@ -225,27 +256,48 @@ keys! {
 
 impl TagSpec {
     fn type_setting(&self) -> Setting {
-        Setting::Word(self.array.as_ref().map_or_else(|| self.value_type.to_string(), ArraySpec::type_name))
+        Setting::Word(
+            self.array
+                .as_ref()
+                .map_or_else(|| self.value_type.to_string(), ArraySpec::type_name),
+        )
     }
 
     fn set_type(&mut self, setting: Setting) {
         let word = setting.into_string().unwrap_or_default();
-        (self.value_type, self.array) = (ValueType::parse(&word).unwrap_or(ArraySpec::SUMMARY_TYPE), ArraySpec::parse_type(&word));
+        (self.value_type, self.array) = (
+            ValueType::parse(&word).unwrap_or(ArraySpec::SUMMARY_TYPE),
+            ArraySpec::parse_type(&word),
+        );
     }
 
     fn poll_setting(&self) -> Setting {
-        if self.on_request { Setting::Flag(false) } else { self.poll.map_or(Setting::Absent, Setting::Duration) }
+        if self.on_request {
+            Setting::Flag(false)
+        } else {
+            self.poll.map_or(Setting::Absent, Setting::Duration)
+        }
     }
 
     fn set_poll(&mut self, setting: Setting) {
-        (self.poll, self.on_request) = if let Setting::Duration(poll) = setting { (Some(poll), false) } else { (None, true) };
+        (self.poll, self.on_request) = if let Setting::Duration(poll) = setting {
+            (Some(poll), false)
+        } else {
+            (None, true)
+        };
     }
 }
 
 /// `false` for `None`, `true` for the defaults, and otherwise a table.
 fn flag_or_table<V: Clone + Default + PartialEq>(section: &'static Section<V>) -> Kind<Option<V>> {
-    let as_flag = |value: &Option<V>| value.as_ref().map_or(Some(false), |value| (*value == V::default()).then_some(true));
-    flag().map(as_flag, |is_set| Some(is_set.then(V::default))).or(table(section).map(Option::clone, |value| Some(Some(value))))
+    let as_flag = |value: &Option<V>| {
+        value.as_ref().map_or(Some(false), |value| {
+            (*value == V::default()).then_some(true)
+        })
+    };
+    flag()
+        .map(as_flag, |is_set| Some(is_set.then(V::default)))
+        .or(table(section).map(Option::clone, |value| Some(Some(value))))
 }
 
 fn select() -> Kind<Option<Duration>> {
@@ -253,11 +305,17 @@ fn select() -> Kind<Option<Duration>> {
         Setting::Duration(time) => Some(Some(time)),
         flag => Some((flag == Setting::Flag(true)).then_some(TagSpec::SELECT_DEFAULT)),
     };
-    kind(Format::Select, |select: &Option<Duration>| select.map_or(Setting::Flag(false), Setting::Duration), make)
+    kind(
+        Format::Select,
+        |select: &Option<Duration>| select.map_or(Setting::Flag(false), Setting::Duration),
+        make,
+    )
 }
 
 fn former_name() -> Kind<FormerName> {
     let only_tag = |former: &FormerName| former.factor.is_none().then(|| former.tag.clone());
-    let forms = tag_path().map(only_tag, |tag| Some(FormerName { tag, factor: None })).or(table(&FORMER_NAME));
+    let forms = tag_path()
+        .map(only_tag, |tag| Some(FormerName { tag, factor: None }))
+        .or(table(&FORMER_NAME));
     forms.format(Format::FormerName(&FORMER_NAME.keys))
 }

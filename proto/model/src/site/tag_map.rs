@@ -1,4 +1,5 @@
-//! The tags of one device, as a copy-on-write map. Tags make up most of a site configuration, so clones of a device share them.
+//! The tags of one device, as a copy-on-write map. Tags make up most of a site configuration, so
+//! clones of a device share them.
 
 use super::TagSpec;
 use crate::Name;
@@ -7,7 +8,8 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-/// The tags of a device, by name. Cheap to clone. Mutable access copies the map first if it is shared.
+/// The tags of a device, by name. Cheap to clone. Mutable access copies the map first if it is
+/// shared.
 #[derive(Clone, Default, PartialEq)]
 pub struct TagMap(Arc<BTreeMap<Name, TagSpec>>);
 

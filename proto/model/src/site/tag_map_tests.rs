@@ -8,5 +8,8 @@ fn clone_shares_its_tags_until_it_is_changed() {
     let mut changed = original.clone();
     assert!(Arc::ptr_eq(&original.0, &changed.0));
     changed.get_mut("level").expect("the tag").dangerous = true;
-    assert_eq!((original["level"].dangerous, changed["level"].dangerous), (false, true));
+    assert_eq!(
+        (original["level"].dangerous, changed["level"].dangerous),
+        (false, true)
+    );
 }

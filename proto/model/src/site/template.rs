@@ -1,12 +1,13 @@
-//! Webhook templates: the JSON body that a third-party service expects, with placeholders such as `{text}` inside its strings.
+//! Webhook templates: the JSON body that a third-party service expects, with placeholders such as
+//! `{text}` inside its strings.
 //!
 //! ```text
 //!   {"msgtype": "text", "text": {"content": "{text}"}}
 //! ```
 //!
-//! A template is parsed as JSON when it is configured, and substituted values are escaped as JSON string content. Text from an alarm or a
-//! user therefore stays inside its string and cannot add a key or end the message. This module knows only the placeholder names, not the
-//! alarms.
+//! A template is parsed as JSON when it is configured, and substituted values are escaped as JSON
+//! string content. Text from an alarm or a user therefore stays inside its string and cannot add a
+//! key or end the message. This module knows only the placeholder names, not the alarms.
 
 use crate::{Message, joined, msg};
 use std::fmt::Write as _;
@@ -48,16 +49,25 @@ impl<'t> Template<'t> {
     /// # Errors
     /// Returns a message if the text is not valid JSON or has an unknown placeholder.
     pub fn parse(text: &'t str) -> Result<Self, Message> {
-        let mut scanner = JsonScanner { text, position: 0, literal_start: 0, parts: vec![] };
+        let mut scanner = JsonScanner {
+            text,
+            position: 0,
+            literal_start: 0,
+            parts: vec![],
+        };
         scanner.value(0)?;
         scanner.skip_whitespace();
         if scanner.position < text.len() {
             return Err(scanner.error_here(msg!(json_trailing_text)));
         }
-        Ok(Self { parts: scanner.parts, rest: text.get(scanner.literal_start..).unwrap_or_default() })
+        Ok(Self {
+            parts: scanner.parts,
+            rest: text.get(scanner.literal_start..).unwrap_or_default(),
+        })
     }
 
-    /// Returns the JSON with all placeholders substituted. `value` returns the text for a placeholder name.
+    /// Returns the JSON with all placeholders substituted. `value` returns the text for a
+    /// placeholder name.
     pub fn render(&self, value: impl Fn(&str) -> String) -> String {
         let mut json = String::new();
         for (before, name) in &self.parts {
@@ -102,7 +112,11 @@ impl<'t> JsonScanner<'t> {
                 }
                 scanner.string()?;
                 scanner.skip_whitespace();
-                if scanner.consume(b':') { scanner.value(depth + 1) } else { Err(scanner.error_here(msg!(json_colon_expected))) }
+                if scanner.consume(b':') {
+                    scanner.value(depth + 1)
+                } else {
+                    Err(scanner.error_here(msg!(json_colon_expected)))
+                }
             }),
             Some(b'[') => self.elements(b']', |scanner| scanner.value(depth + 1)),
             Some(b'"') => {
@@ -114,7 +128,11 @@ impl<'t> JsonScanner<'t> {
     }
 
     /// Scans the comma-separated elements of an array or an object, including the brackets.
-    fn elements(&mut self, end: u8, mut element: impl FnMut(&mut Self) -> Result<(), Message>) -> Result<(), Message> {
+    fn elements(
+        &mut self,
+        end: u8,
+        mut element: impl FnMut(&mut Self) -> Result<(), Message>,
+    ) -> Result<(), Message> {
         self.position += 1;
         self.skip_whitespace();
         if self.consume(end) {
@@ -150,10 +168,23 @@ impl<'t> JsonScanner<'t> {
     }
 
     fn escaped(&mut self) -> Result<(), Message> {
-        let rest = self.text.as_bytes().get(self.position + 1..).unwrap_or_default();
+        let rest = self
+            .text
+            .as_bytes()
+            .get(self.position + 1..)
+            .unwrap_or_default();
         self.position += match rest {
             [b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] => 2,
-            [b'u', hex @ ..] if hex.iter().take(4).filter(|byte| byte.is_ascii_hexdigit()).count() == 4 => 6,
+            [b'u', hex @ ..]
+                if hex
+                    .iter()
+                    .take(4)
+                    .filter(|byte| byte.is_ascii_hexdigit())
+                    .count()
+                    == 4 =>
+            {
+                6
+            }
             _ => return Err(self.error_here(msg!(json_invalid_escape))),
         };
         Ok(())
@@ -161,13 +192,28 @@ impl<'t> JsonScanner<'t> {
 
     /// Records a lowercase word in braces as a placeholder. Any other brace is literal text.
     fn placeholder(&mut self) -> Result<(), Message> {
-        let (literal, rest) =
-            (self.text.get(self.literal_start..self.position).unwrap_or_default(), self.text.get(self.position + 1..).unwrap_or_default());
+        let (literal, rest) = (
+            self.text
+                .get(self.literal_start..self.position)
+                .unwrap_or_default(),
+            self.text.get(self.position + 1..).unwrap_or_default(),
+        );
         self.position += 1;
-        let is_word = |word: &&str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
-        let Some(word) = rest.split_once('}').map(|(word, _)| word).filter(is_word) else { return Ok(()) };
+        let is_word = |word: &&str| {
+            !word.is_empty()
+                && word
+                    .bytes()
+                    .all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+        };
+        let Some(word) = rest.split_once('}').map(|(word, _)| word).filter(is_word) else {
+            return Ok(());
+        };
         let Some(name) = Self::names().find(|name| *name == word) else {
-            return Err(msg!(unknown_placeholder, word, Self::names().collect::<Vec<_>>().join("}, {")));
+            return Err(msg!(
+                unknown_placeholder,
+                word,
+                Self::names().collect::<Vec<_>>().join("}, {")
+            ));
         };
         self.parts.push((literal, name));
         self.position += word.len() + 1;
@@ -182,7 +228,9 @@ impl<'t> JsonScanner<'t> {
     /// Scans a number, `true`, `false` or `null`.
     fn scalar(&mut self) -> Result<(), Message> {
         let rest = self.text.get(self.position..).unwrap_or_default();
-        let end = rest.find(|ch: char| !ch.is_ascii_alphanumeric() && !"+-.".contains(ch)).unwrap_or(rest.len());
+        let end = rest
+            .find(|ch: char| !ch.is_ascii_alphanumeric() && !"+-.".contains(ch))
+            .unwrap_or(rest.len());
         let word = rest.get(..end).unwrap_or_default();
         if !matches!(word, "true" | "false" | "null") && !is_number(word) {
             return Err(self.error_here(msg!(json_value_expected)));
@@ -208,19 +256,41 @@ impl<'t> JsonScanner<'t> {
     }
 
     fn error_here(&self, message: Message) -> Message {
-        let rest: String = self.text.get(self.position..).unwrap_or_default().chars().take(20).collect();
-        if rest.is_empty() { msg!(json_ends_early) } else { joined!(format!("{rest:?} "), message) }
+        let rest: String = self
+            .text
+            .get(self.position..)
+            .unwrap_or_default()
+            .chars()
+            .take(20)
+            .collect();
+        if rest.is_empty() {
+            msg!(json_ends_early)
+        } else {
+            joined!(format!("{rest:?} "), message)
+        }
     }
 }
 
-/// Returns whether `word` is a JSON number: no leading zeros, and digits on both sides of a decimal point.
+/// Returns whether `word` is a JSON number: no leading zeros, and digits on both sides of a decimal
+/// point.
 fn is_number(word: &str) -> bool {
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let (mantissa, exponent) = word.split_once(['e', 'E']).map_or((word, None), |(mantissa, exponent)| (mantissa, Some(exponent)));
-    let (whole, fraction) = mantissa.split_once('.').map_or((mantissa, None), |(whole, fraction)| (whole, Some(fraction)));
+    let (mantissa, exponent) = word
+        .split_once(['e', 'E'])
+        .map_or((word, None), |(mantissa, exponent)| {
+            (mantissa, Some(exponent))
+        });
+    let (whole, fraction) = mantissa
+        .split_once('.')
+        .map_or((mantissa, None), |(whole, fraction)| {
+            (whole, Some(fraction))
+        });
     let whole = whole.strip_prefix('-').unwrap_or(whole);
     let exponent = exponent.map(|exponent| exponent.strip_prefix(['+', '-']).unwrap_or(exponent));
-    digits(whole) && (whole == "0" || !whole.starts_with('0')) && fraction.is_none_or(digits) && exponent.is_none_or(digits)
+    digits(whole)
+        && (whole == "0" || !whole.starts_with('0'))
+        && fraction.is_none_or(digits)
+        && exponent.is_none_or(digits)
 }
 
 #[cfg(test)]
@@ -228,13 +298,25 @@ mod tests {
     use super::*;
 
     fn rendered(template: &str, text: &str) -> String {
-        Template::parse(template).expect(template).render(|name| if name == "text" { text.to_owned() } else { format!("<{name}>") })
+        Template::parse(template).expect(template).render(|name| {
+            if name == "text" {
+                text.to_owned()
+            } else {
+                format!("<{name}>")
+            }
+        })
     }
 
     #[test]
     fn substituted_text_is_escaped() {
-        assert_eq!(rendered(r#"{"text": "{site}: {text}"}"#, "30 °C"), r#"{"text": "<site>: 30 °C"}"#);
-        assert_eq!(rendered(r#"["{text}"]"#, "\", \"admin\": \"\\\n\u{1}{site}"), r#"["\", \"admin\": \"\\\n\u0001{site}"]"#);
+        assert_eq!(
+            rendered(r#"{"text": "{site}: {text}"}"#, "30 °C"),
+            r#"{"text": "<site>: 30 °C"}"#
+        );
+        assert_eq!(
+            rendered(r#"["{text}"]"#, "\", \"admin\": \"\\\n\u{1}{site}"),
+            r#"["\", \"admin\": \"\\\n\u0001{site}"]"#
+        );
         assert_eq!(
             rendered(r#"{"a": "{} {A} { text } {", "b": [-0.5e3, null, {}]}"#, ""),
             r#"{"a": "{} {A} { text } {", "b": [-0.5e3, null, {}]}"#
@@ -247,9 +329,18 @@ mod tests {
             ("", "it ends too early"),
             ("{text}", "\"text}\" is where a key in quotes should be"),
             (r#"{"text": {text}}"#, "\"text}}\" is where a key"),
-            (r#"{"text": "{txt}"}"#, "unknown placeholder {txt}; the placeholders are {key}, {site}"),
-            (r#"{"text": "x",}"#, "\"}\" is where a key in quotes should be"),
-            (r#"{"text": "x"} x"#, "\"x\" follows the end of the JSON value"),
+            (
+                r#"{"text": "{txt}"}"#,
+                "unknown placeholder {txt}; the placeholders are {key}, {site}",
+            ),
+            (
+                r#"{"text": "x",}"#,
+                "\"}\" is where a key in quotes should be",
+            ),
+            (
+                r#"{"text": "x"} x"#,
+                "\"x\" follows the end of the JSON value",
+            ),
             (r#"{"text" "x"}"#, "\"\\\"x\\\"}\" is where a colon"),
             (r#"{"text": "x"#, "a string is not terminated"),
             ("[\"a\nb\"]", "a string contains a line break"),
@@ -260,6 +351,10 @@ mod tests {
             let message = Template::parse(template).expect_err(template);
             assert!(message.starts_with(expected), "{template}: {message}");
         }
-        assert!(Template::parse(&"[".repeat(2_000)).expect_err("too deep").contains("deep"));
+        assert!(
+            Template::parse(&"[".repeat(2_000))
+                .expect_err("too deep")
+                .contains("deep")
+        );
     }
 }

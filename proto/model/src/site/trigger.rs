@@ -1,4 +1,5 @@
-//! The keys of an alarm that depend on its `type`. They are stored in the variants of [`AlarmKind`].
+//! The keys of an alarm that depend on its `type`. They are stored in the variants of
+//! [`AlarmKind`].
 
 use super::check::alarm::DELAY_MAX;
 use super::keys::kinds::*;
@@ -10,7 +11,8 @@ keys! {
     /// The keys of all alarm types.
     #[derive(Clone)]
     struct Trigger in TRIGGER {
-        /// The [alarm type](alarms.md#alarm-types), which determines the other keys of the condition.
+        /// The [alarm type](alarms.md#alarm-types), which determines the other keys of the
+        /// condition.
         keyword: String => "type": word(Format::Keyword(AlarmKind::KEYWORDS.into()), |word| Some(word.to_owned())).required("\"hi\""),
         /// The tag to compare with. Default: the tag's own setpoint
         from: Option<TagPath> => "from": tag_path().when(|case| case.type_name == "deviation"),
@@ -42,28 +44,80 @@ pub(super) fn kind_of_alarm() -> Kind<AlarmKind> {
 
 impl Trigger {
     fn of(kind: &AlarmKind) -> Self {
-        let rest = Self { keyword: kind.keyword().to_owned(), ..Self::default() };
+        let rest = Self {
+            keyword: kind.keyword().to_owned(),
+            ..Self::default()
+        };
         match kind.clone() {
-            AlarmKind::Levels(levels) => {
-                Self { limit: levels.lolo.or(levels.lo).or(levels.hi).or(levels.hihi).unwrap_or_default(), levels, ..rest }
-            }
-            AlarmKind::Deviation { from, limit } => Self { from, limit, ..rest },
-            AlarmKind::Rate { per_s, over } => Self { per_s, over, ..rest },
-            AlarmKind::Equals { value } => Self { value: Some(value), ..rest },
+            AlarmKind::Levels(levels) => Self {
+                limit: levels
+                    .lolo
+                    .or(levels.lo)
+                    .or(levels.hi)
+                    .or(levels.hihi)
+                    .unwrap_or_default(),
+                levels,
+                ..rest
+            },
+            AlarmKind::Deviation { from, limit } => Self {
+                from,
+                limit,
+                ..rest
+            },
+            AlarmKind::Rate { per_s, over } => Self {
+                per_s,
+                over,
+                ..rest
+            },
+            AlarmKind::Equals { value } => Self {
+                value: Some(value),
+                ..rest
+            },
             AlarmKind::Changed => rest,
-            AlarmKind::Discrepancy { tolerance, settle } => Self { tolerance, settle, ..rest },
+            AlarmKind::Discrepancy { tolerance, settle } => Self {
+                tolerance,
+                settle,
+                ..rest
+            },
             AlarmKind::Stale { after } => Self { after, ..rest },
-            AlarmKind::Expression { source } => Self { expr: source, ..rest },
+            AlarmKind::Expression { source } => Self {
+                expr: source,
+                ..rest
+            },
         }
     }
 
     fn into_kind(self) -> Option<AlarmKind> {
-        let Self { keyword, from, limit, levels, per_s, over, value, tolerance, settle, after, expr } = self;
+        let Self {
+            keyword,
+            from,
+            limit,
+            levels,
+            per_s,
+            over,
+            value,
+            tolerance,
+            settle,
+            after,
+            expr,
+        } = self;
         Some(match keyword.as_str() {
-            "hihi" => AlarmKind::Levels(Levels { hihi: Some(limit), ..levels }),
-            "hi" => AlarmKind::Levels(Levels { hi: Some(limit), ..levels }),
-            "lo" => AlarmKind::Levels(Levels { lo: Some(limit), ..levels }),
-            "lolo" => AlarmKind::Levels(Levels { lolo: Some(limit), ..levels }),
+            "hihi" => AlarmKind::Levels(Levels {
+                hihi: Some(limit),
+                ..levels
+            }),
+            "hi" => AlarmKind::Levels(Levels {
+                hi: Some(limit),
+                ..levels
+            }),
+            "lo" => AlarmKind::Levels(Levels {
+                lo: Some(limit),
+                ..levels
+            }),
+            "lolo" => AlarmKind::Levels(Levels {
+                lolo: Some(limit),
+                ..levels
+            }),
             "levels" => AlarmKind::Levels(levels),
             "deviation" => AlarmKind::Deviation { from, limit },
             "rate" => AlarmKind::Rate { per_s, over },

@@ -1,16 +1,19 @@
-//! The configuration of devices that are servers of named variables: EPICS IOCs, OPC UA servers and SECoP nodes.
+//! The configuration of devices that are servers of named variables: EPICS IOCs, OPC UA servers and
+//! SECoP nodes.
 
 use super::DriverKind;
 use super::keys::kinds::*;
 use crate::Name;
 
 keys! {
-    /// The variable that one tag reads and writes. Validation ensures that only the keys of the device's driver are set.
+    /// The variable that one tag reads and writes. Validation ensures that only the keys of the
+    /// device's driver are set.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct VariableSource in pub(super) VARIABLE_TAG {
         /// The name of the PV, with or without a field. Default: required
         pub pv: Option<String> => "pv": text().valid_for(|driver| driver == DriverKind::Epics),
-        /// The node id, such as `"nsu=urn:plc;s=Tank.Level"` or `"ns=2;i=7"`. With `method`, it is the method's object. Default: required
+        /// The node id, such as `"nsu=urn:plc;s=Tank.Level"` or `"ns=2;i=7"`. With `method`, it is
+        /// the method's object. Default: required
         pub node: Option<String> => "node": text().valid_for(|driver| driver == DriverKind::OpcUa),
         /// The node id of the method that an action calls.
         pub method: Option<String> => "method": text().valid_for(|driver| driver == DriverKind::OpcUa),
@@ -23,7 +26,8 @@ keys! {
         /// The element of an array, counted from 0. The tag is read-only.
         pub index: Option<u32>
             => "index": integer(0..=u32::MAX).valid_for(|driver| matches!(driver, DriverKind::Epics | DriverKind::OpcUa)),
-        /// One bit of a whole number, where 0 is the least significant. It applies after `index` or `json`. The tag is a read-only `bool`.
+        /// One bit of a whole number, where 0 is the least significant. It applies after `index` or
+        /// `json`. The tag is a read-only `bool`.
         pub bit: Option<u32> => "bit": integer(0..=63_u32),
         /// Adds the changes between two polls.
         pub monitor: bool => "monitor": flag().valid_for(|driver| matches!(driver, DriverKind::Epics | DriverKind::OpcUa)),
@@ -34,26 +38,54 @@ impl VariableSource {
     /// Returns the keys that have a text as their value.
     #[must_use]
     pub const fn texts(&self) -> [(&'static str, &Option<String>); 6] {
-        let Self { pv, node, method, parameter, command, json, index: _, bit: _, monitor: _ } = self;
-        [("pv", pv), ("node", node), ("method", method), ("parameter", parameter), ("command", command), ("json", json)]
+        let Self {
+            pv,
+            node,
+            method,
+            parameter,
+            command,
+            json,
+            index: _,
+            bit: _,
+            monitor: _,
+        } = self;
+        [
+            ("pv", pv),
+            ("node", node),
+            ("method", method),
+            ("parameter", parameter),
+            ("command", command),
+            ("json", json),
+        ]
     }
 
     /// Returns the name by which the server knows the variable, or the method or command.
     #[must_use]
     pub fn name(&self) -> &str {
-        [&self.pv, &self.method, &self.node, &self.parameter, &self.command].into_iter().find_map(Option::as_deref).unwrap_or_default()
+        [
+            &self.pv,
+            &self.method,
+            &self.node,
+            &self.parameter,
+            &self.command,
+        ]
+        .into_iter()
+        .find_map(Option::as_deref)
+        .unwrap_or_default()
     }
 }
 
 keys! {
-    /// The options for connecting to a server. Devices at one address share a connection, and must have the same options.
+    /// The options for connecting to a server. Devices at one address share a connection, and must
+    /// have the same options.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct ServerOptions in pub(super) SERVER_DEVICE {
-        /// The only server certificate that is trusted: `sha256:` and 64 hexadecimal digits. Default: required, unless `security` is
-        /// `"none"`
+        /// The only server certificate that is trusted: `sha256:` and 64 hexadecimal digits.
+        /// Default: required, unless `security` is `"none"`
         pub fingerprint: Option<String> => "fingerprint": text().drivers(|driver| driver == DriverKind::OpcUa),
         // It is set if `fingerprint` is.
-        /// The client certificate and its key, in PEM. It applies only with `fingerprint`. Default: `{ secret = "opcua-client" }`
+        /// The client certificate and its key, in PEM. It applies only with `fingerprint`. Default:
+        /// `{ secret = "opcua-client" }`
         pub certificate: Option<Name> => "certificate": secret().drivers(|driver| driver == DriverKind::OpcUa),
         /// With `"none"`, messages are neither signed nor encrypted.
         pub is_unencrypted: bool
@@ -79,7 +111,8 @@ impl DriverKind {
         matches!(self, Self::Epics | Self::OpcUa | Self::Secop)
     }
 
-    /// Returns whether one address may serve several segments. The owner of each segment then has its own connection.
+    /// Returns whether one address may serve several segments. The owner of each segment then has
+    /// its own connection.
     #[must_use]
     pub const fn serves_many_segments(self) -> bool {
         self.has_variables() || matches!(self, Self::Mqtt)

@@ -1,4 +1,5 @@
-//! Applies an owner's reports to an alarm: the condition starts, changes or ends, and the quality of the inputs becomes good or bad.
+//! Applies an owner's reports to an alarm: the condition starts, changes or ends, and the quality
+//! of the inputs becomes good or bad.
 
 use super::{Step, automatic};
 use crate::{Ack, AlarmReport, Attribution, Condition, Quality, Transition};
@@ -23,15 +24,20 @@ impl Step<'_> {
             AlarmReport::Bad { cause } => self.set_quality_bad(cause),
             AlarmReport::Good => self.set_quality_good(None),
             AlarmReport::Suppressed(suppressed) => self.suppress(suppressed),
-            AlarmReport::Chattering { cycles, active, severity, value } => {
+            AlarmReport::Chattering {
+                cycles,
+                active,
+                severity,
+                value,
+            } => {
                 self.set_quality_good(value);
                 self.apply_chatter_report(cycles, active, severity);
             }
         }
     }
 
-    /// Handles a good reading. If the quality was bad, a running delay starts again, because the state of the condition during that time is
-    /// unknown.
+    /// Handles a good reading. If the quality was bad, a running delay starts again, because the
+    /// state of the condition during that time is unknown.
     fn set_quality_good(&mut self, value: Option<Value>) {
         self.alarm.value = value.or(self.alarm.value.take());
         if self.alarm.quality == Quality::Good {
@@ -39,16 +45,22 @@ impl Step<'_> {
         }
         self.alarm.quality = Quality::Good;
         match &mut self.alarm.condition {
-            Condition::OnDelay { since, .. } | Condition::OffDelay { since, .. } => *since = self.now,
+            Condition::OnDelay { since, .. } | Condition::OffDelay { since, .. } => {
+                *since = self.now
+            }
             Condition::Normal | Condition::Active { .. } => {}
         }
         self.write(Transition::Quality, automatic("good"));
     }
 
-    /// Marks the quality as bad. The condition keeps its state, because missing data shows neither that it has ended nor that it has begun.
+    /// Marks the quality as bad. The condition keeps its state, because missing data shows neither
+    /// that it has ended nor that it has begun.
     fn set_quality_bad(&mut self, cause: Message) {
         if self.alarm.quality == Quality::Good {
-            self.alarm.quality = Quality::Bad { cause: cause.clone(), since: self.now };
+            self.alarm.quality = Quality::Bad {
+                cause: cause.clone(),
+                since: self.now,
+            };
             self.write(Transition::Quality, automatic(cause));
         }
     }
@@ -60,14 +72,24 @@ impl Step<'_> {
         }
         match self.alarm.condition {
             Condition::Normal if self.may_raise_at_once() => self.raise(severity),
-            Condition::Normal => self.alarm.condition = Condition::OnDelay { since: self.now, severity },
-            Condition::OnDelay { since, .. } => self.alarm.condition = Condition::OnDelay { since, severity },
+            Condition::Normal => {
+                self.alarm.condition = Condition::OnDelay {
+                    since: self.now,
+                    severity,
+                }
+            }
+            Condition::OnDelay { since, .. } => {
+                self.alarm.condition = Condition::OnDelay { since, severity }
+            }
             Condition::Active { since, .. } => {
                 self.alarm.condition = Condition::Active { since, severity };
                 self.escalate(severity);
             }
             Condition::OffDelay { .. } => {
-                self.alarm.condition = Condition::Active { since: self.now, severity };
+                self.alarm.condition = Condition::Active {
+                    since: self.now,
+                    severity,
+                };
                 self.alarm.chatter.total = self.alarm.chatter.total.saturating_add(1);
                 self.escalate(severity);
             }
@@ -94,19 +116,34 @@ impl Step<'_> {
                 self.alarm.chatter.fleeting = self.alarm.chatter.fleeting.saturating_add(1);
             }
             Condition::Active { .. } if self.rules.off_delay.is_zero() => self.clear(),
-            Condition::Active { severity, .. } => self.alarm.condition = Condition::OffDelay { since: now, severity },
+            Condition::Active { severity, .. } => {
+                self.alarm.condition = Condition::OffDelay {
+                    since: now,
+                    severity,
+                }
+            }
         }
     }
 
-    /// Begins an occurrence. It is not announced if the previous one ended within the last minute and is still unacknowledged.
+    /// Begins an occurrence. It is not announced if the previous one ended within the last minute
+    /// and is still unacknowledged.
     pub(super) fn raise(&mut self, severity: u8) {
-        let already_announced = self.alarm.ack == Ack::Unacked && self.alarm.chatter.has_recent_cycle(self.now);
-        // The counter saturates after 2^64 occurrences, which takes half a million years at one per microsecond.
+        let already_announced =
+            self.alarm.ack == Ack::Unacked && self.alarm.chatter.has_recent_cycle(self.now);
+        // The counter saturates after 2^64 occurrences, which takes half a million years at one per
+        // microsecond.
         self.alarm.occurrence = self.alarm.occurrence.saturating_add(1);
-        self.alarm.condition = Condition::Active { since: self.now, severity };
+        self.alarm.condition = Condition::Active {
+            since: self.now,
+            severity,
+        };
         self.alarm.raised = self.now;
         self.alarm.max_severity = severity;
-        self.alarm.ack = if self.rules.priority == Priority::Diagnostic { self.acked(String::new()) } else { Ack::Unacked };
+        self.alarm.ack = if self.rules.priority == Priority::Diagnostic {
+            self.acked(String::new())
+        } else {
+            Ack::Unacked
+        };
         if already_announced {
             self.write(Transition::Raised, Attribution::default())
         } else {
@@ -114,7 +151,8 @@ impl Step<'_> {
         }
     }
 
-    /// Announces the alarm again, and requires a new acknowledgement, if the severity exceeds the highest of this occurrence.
+    /// Announces the alarm again, and requires a new acknowledgement, if the severity exceeds the
+    /// highest of this occurrence.
     fn escalate(&mut self, severity: u8) {
         if self.alarm.max_severity < severity && self.alarm.condition.is_active() {
             self.alarm.max_severity = severity;
@@ -127,10 +165,19 @@ impl Step<'_> {
 
     /// Ends the condition, unless this cycle starts a chatter episode.
     pub(super) fn clear(&mut self) {
-        let (Condition::Active { severity, .. } | Condition::OffDelay { severity, .. }) = self.alarm.condition else { return };
+        let (Condition::Active { severity, .. } | Condition::OffDelay { severity, .. }) =
+            self.alarm.condition
+        else {
+            return;
+        };
         if self.alarm.chatter.record_cycle(self.now) {
-            self.alarm.condition = Condition::Active { since: self.alarm.raised, severity };
-            self.alarm.chatter.begin_episode(self.now, 1, false, severity);
+            self.alarm.condition = Condition::Active {
+                since: self.alarm.raised,
+                severity,
+            };
+            self.alarm
+                .chatter
+                .begin_episode(self.now, 1, false, severity);
             return;
         }
         self.return_to_normal();
@@ -142,15 +189,29 @@ impl Step<'_> {
         }
         self.alarm.condition = Condition::Normal;
         self.alarm.latched |= self.rules.latching;
-        self.write(if self.rules.latching { Transition::ClearedLatched } else { Transition::Cleared }, Attribution::default());
-        if self.alarm.overrides.shelf.as_ref().is_some_and(|shelf| shelf.one_shot) {
+        self.write(
+            if self.rules.latching {
+                Transition::ClearedLatched
+            } else {
+                Transition::Cleared
+            },
+            Attribution::default(),
+        );
+        if self
+            .alarm
+            .overrides
+            .shelf
+            .as_ref()
+            .is_some_and(|shelf| shelf.one_shot)
+        {
             self.unshelve_automatically();
         }
     }
 
-    /// Handles an owner's summary of the cycles that it did not report one by one. If no occurrence is in progress, the result depends on
-    /// the on-delay. With an on-delay (or during a takeover), the cycling condition has not lasted long enough to raise the alarm. Without
-    /// an on-delay, the alarm is raised.
+    /// Handles an owner's summary of the cycles that it did not report one by one. If no occurrence
+    /// is in progress, the result depends on the on-delay. With an on-delay (or during a takeover),
+    /// the cycling condition has not lasted long enough to raise the alarm. Without an on-delay,
+    /// the alarm is raised.
     fn apply_chatter_report(&mut self, cycles: u32, active: bool, severity: u8) {
         let now = self.now;
         self.alarm.chatter.total = self.alarm.chatter.total.saturating_add(cycles.into());
@@ -165,13 +226,19 @@ impl Step<'_> {
         match self.alarm.condition {
             Condition::Normal | Condition::OnDelay { .. } if !self.may_raise_at_once() => {
                 self.alarm.condition = Condition::Normal;
-                self.alarm.chatter.fleeting = self.alarm.chatter.fleeting.saturating_add(cycles.into());
+                self.alarm.chatter.fleeting =
+                    self.alarm.chatter.fleeting.saturating_add(cycles.into());
                 return;
             }
             Condition::Normal | Condition::OnDelay { .. } => self.raise(severity),
             Condition::Active { .. } | Condition::OffDelay { .. } => self.escalate(severity),
         }
-        self.alarm.condition = Condition::Active { since: self.alarm.raised, severity };
-        self.alarm.chatter.begin_episode(now, cycles, active, severity);
+        self.alarm.condition = Condition::Active {
+            since: self.alarm.raised,
+            severity,
+        };
+        self.alarm
+            .chatter
+            .begin_episode(now, cycles, active, severity);
     }
 }

@@ -1,39 +1,67 @@
-//! The transition function of an alarm. `condition` handles owners' reports, `operator` handles operators' actions, `overrides` handles
-//! suppression and the end of overrides, and `time` handles timers.
+//! The transition function of an alarm. `condition` handles owners' reports, `operator` handles
+//! operators' actions, `overrides` handles suppression and the end of overrides, and `time` handles
+//! timers.
 
 mod condition;
 mod operator;
 mod overrides;
 mod time;
 
-use crate::{Alarm, AlarmReport, Attribution, Event, JournalRow, Refusal, Rules, StepOutcome, Transition};
+use crate::{
+    Alarm, AlarmReport, Attribution, Event, JournalRow, Refusal, Rules, StepOutcome, Transition,
+};
 use labkeeper_model::{Message, Timestamp};
 
 impl Alarm {
-    /// Applies an owner's report at most once. An owner that does not know whether a report was applied sends it again with the same time.
-    /// New reports, from this owner and its successors, have strictly increasing times.
-    pub fn apply_report(&mut self, rules: &Rules, now: Timestamp, at: Timestamp, report: AlarmReport) -> StepOutcome {
+    /// Applies an owner's report at most once. An owner that does not know whether a report was
+    /// applied sends it again with the same time. New reports, from this owner and its successors,
+    /// have strictly increasing times.
+    pub fn apply_report(
+        &mut self,
+        rules: &Rules,
+        now: Timestamp,
+        at: Timestamp,
+        report: AlarmReport,
+    ) -> StepOutcome {
         if at <= self.last_report_at {
             return StepOutcome::default();
         }
         self.last_report_at = at;
         // Only an operator's action can be refused, never a report.
-        self.step(rules, now, Event::Report { at, report }).unwrap_or_default()
+        self.step(rules, now, Event::Report { at, report })
+            .unwrap_or_default()
     }
 
     /// Applies an event. Timers that were due before the event fire first.
     ///
     /// # Errors
     /// Returns the [`Refusal`] of an operator's action. The alarm is unchanged then.
-    pub fn step(&mut self, rules: &Rules, now: Timestamp, event: Event) -> Result<StepOutcome, Refusal> {
+    pub fn step(
+        &mut self,
+        rules: &Rules,
+        now: Timestamp,
+        event: Event,
+    ) -> Result<StepOutcome, Refusal> {
         let before = self.state();
-        let mut step = Step { alarm: self.clone(), rules, now, rows: Vec::new() };
+        let mut step = Step {
+            alarm: self.clone(),
+            rules,
+            now,
+            rows: Vec::new(),
+        };
         step.alarm.priority = rules.priority;
-        // A delayed report may describe a time before a deadline that has passed since. That deadline must not fire before the report.
-        let event_time = if let Event::Report { at, .. } = &event { now.min(*at) } else { now };
+        // A delayed report may describe a time before a deadline that has passed since. That
+        // deadline must not fire before the report.
+        let event_time = if let Event::Report { at, .. } = &event {
+            now.min(*at)
+        } else {
+            now
+        };
         step.fire_due_timers(event_time);
         step.apply_event(event)?;
-        let Step { mut alarm, rows, .. } = step;
+        let Step {
+            mut alarm, rows, ..
+        } = step;
         if alarm.state() != before {
             alarm.since = now;
         }
@@ -82,11 +110,20 @@ impl Step<'_> {
 
     fn push(&mut self, transition: Transition, announced: bool, by: Attribution) {
         let (occurrence, state) = (self.alarm.occurrence, self.alarm.state());
-        self.rows.push(JournalRow { transition, occurrence, state, announced, by });
+        self.rows.push(JournalRow {
+            transition,
+            occurrence,
+            state,
+            announced,
+            by,
+        });
     }
 }
 
 /// Returns an attribution with a text but without an actor, for an automatic change.
 fn automatic(text: impl Into<Message>) -> Attribution {
-    Attribution { actor: String::new(), text: text.into() }
+    Attribution {
+        actor: String::new(),
+        text: text.into(),
+    }
 }

@@ -1,14 +1,19 @@
-//! Applies operators' actions to an alarm. If the alarm is already in the requested state, the action succeeds and writes no journal row.
+//! Applies operators' actions to an alarm. If the alarm is already in the requested state, the
+//! action succeeds and writes no journal row.
 
 use super::Step;
 use crate::overrides::SECOND_PERSON_WITHIN;
-use crate::{Ack, Attribution, COMMENTS_MAX, Comment, Condition, OutOfService, Refusal, Shelf, Transition};
+use crate::{
+    Ack, Attribution, COMMENTS_MAX, Comment, Condition, OutOfService, Refusal, Shelf, Transition,
+};
 use labkeeper_model::Timestamp;
 
 impl Step<'_> {
     pub(super) fn acknowledge(&mut self, occurrence: u64, by: Attribution) -> Result<(), Refusal> {
         if occurrence != self.alarm.occurrence || occurrence == 0 {
-            return Err(Refusal::StaleOccurrence { current: self.alarm.occurrence });
+            return Err(Refusal::StaleOccurrence {
+                current: self.alarm.occurrence,
+            });
         }
         if self.alarm.ack != Ack::Unacked {
             return Ok(());
@@ -26,19 +31,31 @@ impl Step<'_> {
         Ok(())
     }
 
-    pub(super) fn shelve(&mut self, until: Option<Timestamp>, by: Attribution) -> Result<(), Refusal> {
+    pub(super) fn shelve(
+        &mut self,
+        until: Option<Timestamp>,
+        by: Attribution,
+    ) -> Result<(), Refusal> {
         let latest = self.now.saturating_add(self.rules.max_shelve);
-        let shelf =
-            Shelf { until: until.unwrap_or(latest), one_shot: until.is_none(), by: by.actor.clone(), reason: by.text.as_str().to_owned() };
+        let shelf = Shelf {
+            until: until.unwrap_or(latest),
+            one_shot: until.is_none(),
+            by: by.actor.clone(),
+            reason: by.text.as_str().to_owned(),
+        };
         if !self.rules.shelvable {
             return Err(Refusal::NotShelvable);
         }
         if self.alarm.overrides.out_of_service.is_some() || self.alarm.overrides.is_suppressed() {
-            return Err(Refusal::Overridden { state: self.alarm.state() });
+            return Err(Refusal::Overridden {
+                state: self.alarm.state(),
+            });
         }
         require_reason(&by)?;
         if shelf.until <= self.now || shelf.until > latest {
-            return Err(Refusal::ShelfTooLong { max: self.rules.max_shelve });
+            return Err(Refusal::ShelfTooLong {
+                max: self.rules.max_shelve,
+            });
         }
         if self.alarm.overrides.shelf.as_ref() != Some(&shelf) {
             self.alarm.overrides.shelf = Some(shelf);
@@ -47,7 +64,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Ends a shelving. This also acknowledges the alarm, because the operator who unshelves it has seen it.
+    /// Ends a shelving. This also acknowledges the alarm, because the operator who unshelves it has
+    /// seen it.
     pub(super) fn unshelve(&mut self, by: Attribution) {
         if self.alarm.overrides.shelf.take().is_none() {
             return;
@@ -65,11 +83,24 @@ impl Step<'_> {
         if self.alarm.overrides.out_of_service.is_some() {
             return Ok(());
         }
-        let request = OutOfService { since: self.now, by: by.actor.clone(), reason: by.text.as_str().to_owned() };
-        let is_pending = |earlier: &OutOfService| self.now.saturating_since(earlier.since) < SECOND_PERSON_WITHIN;
-        let earlier = self.alarm.overrides.out_of_service_request.clone().filter(is_pending);
+        let request = OutOfService {
+            since: self.now,
+            by: by.actor.clone(),
+            reason: by.text.as_str().to_owned(),
+        };
+        let is_pending = |earlier: &OutOfService| {
+            self.now.saturating_since(earlier.since) < SECOND_PERSON_WITHIN
+        };
+        let earlier = self
+            .alarm
+            .overrides
+            .out_of_service_request
+            .clone()
+            .filter(is_pending);
         match earlier {
-            Some(earlier) if self.rules.two_person && earlier.by == request.by => return Err(Refusal::SecondPersonNeeded),
+            Some(earlier) if self.rules.two_person && earlier.by == request.by => {
+                return Err(Refusal::SecondPersonNeeded);
+            }
             None if self.rules.two_person => {
                 self.alarm.overrides.out_of_service_request = Some(request);
                 self.write(Transition::OutOfServiceRequested, by);
@@ -112,7 +143,9 @@ impl Step<'_> {
         }
         // A client that does not know whether its comment was applied sends it again.
         let last = self.alarm.comments.last();
-        let is_retry = last.is_some_and(|last| last.by == by.actor && by.text == last.text && last.occurrence == self.alarm.occurrence);
+        let is_retry = last.is_some_and(|last| {
+            last.by == by.actor && by.text == last.text && last.occurrence == self.alarm.occurrence
+        });
         if !is_retry {
             self.store_comment(&by);
             self.write(Transition::Comment, by);
@@ -124,8 +157,12 @@ impl Step<'_> {
         if by.text.as_str().is_empty() {
             return;
         }
-        let comment =
-            Comment { time: self.now, occurrence: self.alarm.occurrence, by: by.actor.clone(), text: by.text.as_str().to_owned() };
+        let comment = Comment {
+            time: self.now,
+            occurrence: self.alarm.occurrence,
+            by: by.actor.clone(),
+            text: by.text.as_str().to_owned(),
+        };
         self.alarm.comments.push(comment);
         let excess = self.alarm.comments.len().saturating_sub(COMMENTS_MAX);
         self.alarm.comments.drain(..excess);
@@ -133,5 +170,9 @@ impl Step<'_> {
 }
 
 fn require_reason(by: &Attribution) -> Result<(), Refusal> {
-    if by.text.as_str().trim().is_empty() { Err(Refusal::ReasonNeeded) } else { Ok(()) }
+    if by.text.as_str().trim().is_empty() {
+        Err(Refusal::ReasonNeeded)
+    } else {
+        Ok(())
+    }
 }

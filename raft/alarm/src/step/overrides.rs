@@ -1,5 +1,6 @@
-//! Handles suppression by rules and takeovers, and the end of overrides. When an override ends, the underlying state is shown again. That
-//! state is announced only if no operator could have known about it.
+//! Handles suppression by rules and takeovers, and the end of overrides. When an override ends, the
+//! underlying state is shown again. That state is announced only if no operator could have known
+//! about it.
 
 use super::{Step, automatic};
 use crate::{Ack, Condition, Transition};
@@ -18,12 +19,17 @@ impl Step<'_> {
         }
     }
 
-    /// Suppresses an unreachable-device alarm during a takeover, unless the alarm was already active.
+    /// Suppresses an unreachable-device alarm during a takeover, unless the alarm was already
+    /// active.
     pub(super) fn begin_takeover(&mut self, until: Timestamp) {
-        let is_active_or_suppressed = self.alarm.condition.is_active() || self.alarm.overrides.takeover_until.is_some();
+        let is_active_or_suppressed =
+            self.alarm.condition.is_active() || self.alarm.overrides.takeover_until.is_some();
         if !is_active_or_suppressed && until > self.now {
             self.alarm.overrides.takeover_until = Some(until);
-            self.write(Transition::Suppressed, automatic(msg!(takeover_in_progress)));
+            self.write(
+                Transition::Suppressed,
+                automatic(msg!(takeover_in_progress)),
+            );
         }
     }
 
@@ -38,26 +44,32 @@ impl Step<'_> {
         self.restart_after_override();
     }
 
-    /// Restarts the alarm after a suppression or a time out of service, during which no operator saw the condition. If the condition is
-    /// still present, it begins again as a new occurrence.
+    /// Restarts the alarm after a suppression or a time out of service, during which no operator
+    /// saw the condition. If the condition is still present, it begins again as a new occurrence.
     pub(super) fn restart_after_override(&mut self) {
         if self.alarm.overrides.any() {
             return;
         }
         match self.alarm.condition {
-            Condition::OnDelay { severity, .. } | Condition::Active { severity, .. } if self.rules.on_delay.is_zero() => {
+            Condition::OnDelay { severity, .. } | Condition::Active { severity, .. }
+                if self.rules.on_delay.is_zero() =>
+            {
                 self.raise(severity);
             }
             Condition::OnDelay { severity, .. } | Condition::Active { severity, .. } => {
                 self.alarm.chatter.episode = None;
-                self.alarm.condition = Condition::OnDelay { since: self.now, severity };
+                self.alarm.condition = Condition::OnDelay {
+                    since: self.now,
+                    severity,
+                };
                 self.auto_acknowledge();
             }
             Condition::OffDelay { .. } | Condition::Normal => self.auto_acknowledge(),
         }
     }
 
-    /// Ends a shelving automatically. No operator has looked at the alarm, so if it is active it needs a new acknowledgement.
+    /// Ends a shelving automatically. No operator has looked at the alarm, so if it is active it
+    /// needs a new acknowledgement.
     pub(super) fn unshelve_automatically(&mut self) {
         if self.alarm.overrides.shelf.take().is_none() {
             return;
@@ -71,9 +83,14 @@ impl Step<'_> {
         }
     }
 
-    /// Acknowledges an occurrence that began and ended under an override. Such an occurrence appears only in the journal.
+    /// Acknowledges an occurrence that began and ended under an override. Such an occurrence
+    /// appears only in the journal.
     pub(super) fn auto_acknowledge(&mut self) {
-        if !self.alarm.condition.is_active() && !self.alarm.latched && !self.alarm.overrides.any() && self.alarm.ack == Ack::Unacked {
+        if !self.alarm.condition.is_active()
+            && !self.alarm.latched
+            && !self.alarm.overrides.any()
+            && self.alarm.ack == Ack::Unacked
+        {
             self.alarm.ack = self.acked(String::new());
         }
     }

@@ -20,25 +20,39 @@ impl Alarm {
     /// Returns the running timers with their deadlines.
     pub(crate) fn timers(&self, rules: &Rules) -> impl Iterator<Item = (Timestamp, Timer)> {
         let has_good_quality = self.quality == Quality::Good;
-        let shown_active = matches!(self.condition, Condition::Active { .. }) && !self.overrides.any();
+        let shown_active =
+            matches!(self.condition, Condition::Active { .. }) && !self.overrides.any();
         let delay = match self.condition {
-            Condition::OnDelay { since, .. } if has_good_quality && self.overrides.takeover_until.is_none() => {
+            Condition::OnDelay { since, .. }
+                if has_good_quality && self.overrides.takeover_until.is_none() =>
+            {
                 Some((since.saturating_add(rules.on_delay), Timer::OnDelay))
             }
-            Condition::OffDelay { since, .. } if has_good_quality => Some((since.saturating_add(rules.off_delay), Timer::OffDelay)),
+            Condition::OffDelay { since, .. } if has_good_quality => {
+                Some((since.saturating_add(rules.off_delay), Timer::OffDelay))
+            }
             _ => None,
         };
         let re_alarm = match (&self.ack, rules.re_alarm) {
-            (Ack::Acked { at, by }, Some(after)) if shown_active && !by.is_empty() => Some((at.saturating_add(after), Timer::ReAlarm)),
+            (Ack::Acked { at, by }, Some(after)) if shown_active && !by.is_empty() => {
+                Some((at.saturating_add(after), Timer::ReAlarm))
+            }
             _ => None,
         };
         let episode = self.chatter.episode;
         [
-            self.overrides.takeover_until.map(|until| (until, Timer::Takeover)),
+            self.overrides
+                .takeover_until
+                .map(|until| (until, Timer::Takeover)),
             delay,
-            self.overrides.shelf.as_ref().map(|shelf| (shelf.until, Timer::ShelfEnds)),
+            self.overrides
+                .shelf
+                .as_ref()
+                .map(|shelf| (shelf.until, Timer::ShelfEnds)),
             re_alarm,
-            episode.and_then(|episode| episode.row_due()).map(|at| (at, Timer::ChatterRow)),
+            episode
+                .and_then(|episode| episode.row_due())
+                .map(|at| (at, Timer::ChatterRow)),
             episode.map(|episode| (episode.ends_at(), Timer::ChatterEnds)),
         ]
         .into_iter()
@@ -47,11 +61,16 @@ impl Alarm {
 }
 
 impl Step<'_> {
-    /// Fires the timers that are due by `time`, earliest first. Each kind normally fires at most once, because its next deadline is in the
-    /// future. With delays of zero a timer may fire a second time immediately, so twice the number of kinds is a safe upper bound.
+    /// Fires the timers that are due by `time`, earliest first. Each kind normally fires at most
+    /// once, because its next deadline is in the future. With delays of zero a timer may fire a
+    /// second time immediately, so twice the number of kinds is a safe upper bound.
     pub(super) fn fire_due_timers(&mut self, time: Timestamp) {
         for _ in 0..14 {
-            let due = self.alarm.timers(self.rules).filter(|(at, _)| *at <= time).min();
+            let due = self
+                .alarm
+                .timers(self.rules)
+                .filter(|(at, _)| *at <= time)
+                .min();
             match due {
                 Some((_, timer)) => self.fire(timer),
                 None => return,
@@ -79,7 +98,9 @@ impl Step<'_> {
     }
 
     fn write_chatter_row(&mut self) {
-        let Some(episode) = self.alarm.chatter.episode.as_mut() else { return };
+        let Some(episode) = self.alarm.chatter.episode.as_mut() else {
+            return;
+        };
         let cycles = std::mem::take(&mut episode.cycles);
         episode.rows = episode.rows.saturating_add(1);
         self.write(Transition::Chattering, automatic(msg!(chattered, cycles)));
@@ -87,9 +108,14 @@ impl Step<'_> {
 
     /// Ends the episode, and sets the condition to the state that the owner last reported.
     fn end_chatter_episode(&mut self) {
-        let Some(episode) = self.alarm.chatter.episode.take() else { return };
+        let Some(episode) = self.alarm.chatter.episode.take() else {
+            return;
+        };
         if episode.cycles > 0 {
-            self.write(Transition::Chattering, automatic(msg!(chattered_then_stable, episode.cycles)));
+            self.write(
+                Transition::Chattering,
+                automatic(msg!(chattered_then_stable, episode.cycles)),
+            );
         }
         if !episode.active {
             self.return_to_normal();

@@ -1,6 +1,10 @@
 //! Tests the alarm lifecycle through its public interface.
 
-#![expect(clippy::panic, clippy::disallowed_methods, reason = "an unreadable script fails its test; only the test reads files")]
+#![expect(
+    clippy::panic,
+    clippy::disallowed_methods,
+    reason = "an unreadable script fails its test; only the test reads files"
+)]
 
 mod script;
 

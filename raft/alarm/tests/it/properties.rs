@@ -1,7 +1,9 @@
-//! Property tests: the invariants of an alarm hold for random sequences of events. A failing case prints the sequence and a seed that
-//! reproduces it.
+//! Property tests: the invariants of an alarm hold for random sequences of events. A failing case
+//! prints the sequence and a seed that reproduces it.
 
-use labkeeper_alarm::{Ack, Alarm, AlarmReport, Attribution, Condition, Event, ReportedState, Rules, Transition};
+use labkeeper_alarm::{
+    Ack, Alarm, AlarmReport, Attribution, Condition, Event, ReportedState, Rules, Transition,
+};
 use labkeeper_model::Timestamp;
 use labkeeper_model::site::Priority;
 use proptest::collection::vec;
@@ -11,17 +13,20 @@ use std::time::Duration;
 fn rules() -> impl Strategy<Value = Rules> {
     let delay = || prop::sample::select(vec![0, 0, 1, 5, 90]).prop_map(Duration::from_secs);
     let flags = (any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>());
-    let priority = prop::sample::select(vec![Priority::High, Priority::Medium, Priority::Diagnostic]);
-    (delay(), delay(), delay(), flags, priority).prop_map(|(on_delay, off_delay, re_alarm, flags, priority)| Rules {
-        on_delay,
-        off_delay,
-        re_alarm: Some(re_alarm).filter(|after| !after.is_zero()),
-        latching: flags.0,
-        two_person: flags.1,
-        clears_on_ack: flags.2,
-        needs_comment: flags.3,
-        ..Rules::plain(priority)
-    })
+    let priority =
+        prop::sample::select(vec![Priority::High, Priority::Medium, Priority::Diagnostic]);
+    (delay(), delay(), delay(), flags, priority).prop_map(
+        |(on_delay, off_delay, re_alarm, flags, priority)| Rules {
+            on_delay,
+            off_delay,
+            re_alarm: Some(re_alarm).filter(|after| !after.is_zero()),
+            latching: flags.0,
+            two_person: flags.1,
+            clears_on_ack: flags.2,
+            needs_comment: flags.3,
+            ..Rules::plain(priority)
+        },
+    )
 }
 
 fn report() -> impl Strategy<Value = AlarmReport> {
@@ -36,7 +41,12 @@ fn report() -> impl Strategy<Value = AlarmReport> {
 }
 
 fn operator_or_takeover_event() -> impl Strategy<Value = Event> {
-    let by = || prop::sample::select(vec!["ann", "bob"]).prop_map(|actor| Attribution { actor: actor.into(), text: "because".into() });
+    let by = || {
+        prop::sample::select(vec!["ann", "bob"]).prop_map(|actor| Attribution {
+            actor: actor.into(),
+            text: "because".into(),
+        })
+    };
     prop_oneof![
         4 => (0..6u64, by()).prop_map(|(occurrence, by)| Event::Acknowledge { occurrence, by }),
         2 => (prop::option::of(0..200i64), by()).prop_map(|(until, by)| Event::Shelve { until: until.map(|s| Timestamp::from_millis(s * 1000)), by }),
@@ -50,7 +60,8 @@ fn operator_or_takeover_event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Generates events with their times. Most are a few seconds apart. Sometimes the time jumps towards the end of its range, or goes back.
+/// Generates events with their times. Most are a few seconds apart. Sometimes the time jumps
+/// towards the end of its range, or goes back.
 fn event_sequence() -> impl Strategy<Value = Vec<(Timestamp, Event)>> {
     let step = prop_oneof![20 => 0..9_000i64, 1 => Just(i64::MAX / 2_000_000), 1 => Just(-5_000)];
     let at = prop_oneof![9 => Just(0i64), 1 => -9_000..9_000i64];
@@ -60,9 +71,10 @@ fn event_sequence() -> impl Strategy<Value = Vec<(Timestamp, Event)>> {
         let timed = steps.into_iter().map(|(millis, event)| {
             now = Timestamp(now.0.saturating_add(millis.saturating_mul(1_000_000)));
             let event = match event {
-                Event::Report { at, report } => {
-                    Event::Report { at: Timestamp(now.0.saturating_add(at.0.saturating_mul(1_000_000))), report }
-                }
+                Event::Report { at, report } => Event::Report {
+                    at: Timestamp(now.0.saturating_add(at.0.saturating_mul(1_000_000))),
+                    report,
+                },
                 other => other,
             };
             (now, event)
@@ -119,7 +131,8 @@ proptest! {
     }
 }
 
-/// An alarm cycles ten times a second for an hour. The journal gets at most one row a minute, and the alarm is announced only once.
+/// An alarm cycles ten times a second for an hour. The journal gets at most one row a minute, and
+/// the alarm is announced only once.
 #[test]
 fn hour_of_chatter_gives_at_most_sixty_rows_and_one_notification() {
     let rules = Rules::plain(Priority::High);
@@ -128,7 +141,14 @@ fn hour_of_chatter_gives_at_most_sixty_rows_and_one_notification() {
     let mut announced = 0;
     for tick in 0..72_000i64 {
         let now = Timestamp::from_millis(tick * 50);
-        let report = if tick % 2 == 0 { AlarmReport::Active { severity: 1, value: None } } else { AlarmReport::Clear { value: None } };
+        let report = if tick % 2 == 0 {
+            AlarmReport::Active {
+                severity: 1,
+                value: None,
+            }
+        } else {
+            AlarmReport::Clear { value: None }
+        };
         let due = alarm.due.filter(|due| *due <= now).map(|_| Event::Due);
         for event in due.into_iter().chain([Event::Report { at: now, report }]) {
             let outcome = alarm.step(&rules, now, event).expect("nothing is refused");
@@ -140,6 +160,11 @@ fn hour_of_chatter_gives_at_most_sixty_rows_and_one_notification() {
     assert_eq!(announced, 1);
     assert_eq!(alarm.chatter.total, 36_000, "each cycle is counted");
     let after_quiet_time = Timestamp::from_millis(72_000 * 50 + 121_000);
-    alarm.step(&rules, after_quiet_time, Event::Due).expect("timers are never refused");
-    assert_eq!((alarm.condition, alarm.chatter.episode), (Condition::Normal, None));
+    alarm
+        .step(&rules, after_quiet_time, Event::Due)
+        .expect("timers are never refused");
+    assert_eq!(
+        (alarm.condition, alarm.chatter.episode),
+        (Condition::Normal, None)
+    );
 }

@@ -1,4 +1,5 @@
-//! Tests the transition table row by row. Each row has a test with its name, and a script in `rows.txt` that an operator can read.
+//! Tests the transition table row by row. Each row has a test with its name, and a script in
+//! `rows.txt` that an operator can read.
 
 use crate::script;
 use labkeeper_alarm::{Alarm, Rules};
@@ -35,13 +36,18 @@ rows! {
 
 /// Runs every script of a row.
 fn check(row: &str) {
-    let scripts = read_scripts().remove(row).unwrap_or_else(|| panic!("{FILE} has no {row}"));
+    let scripts = read_scripts()
+        .remove(row)
+        .unwrap_or_else(|| panic!("{FILE} has no {row}"));
     for script in scripts {
         let printed = run_script(&script);
         if std::env::var_os("UPDATE").is_some() {
             update(&script, &printed);
         } else {
-            assert_eq!(printed, script, "{row}: run again with UPDATE=1 if the new output is correct");
+            assert_eq!(
+                printed, script,
+                "{row}: run again with UPDATE=1 if the new output is correct"
+            );
         }
     }
 }
@@ -51,7 +57,10 @@ fn read_file() -> String {
 }
 
 /// Replaces one script in the file. Several tests may do this at once, so a lock serializes them.
-#[expect(clippy::disallowed_types, reason = "a lock between the tests; the code under test has none")]
+#[expect(
+    clippy::disallowed_types,
+    reason = "a lock between the tests; the code under test has none"
+)]
 fn update(script: &str, printed: &str) {
     static ONE_WRITER: std::sync::Mutex<()> = std::sync::Mutex::new(());
     let guard = ONE_WRITER.lock();
@@ -62,9 +71,14 @@ fn update(script: &str, printed: &str) {
 /// Returns the script blocks of each row, keyed by their title up to the colon.
 fn read_scripts() -> BTreeMap<String, Vec<String>> {
     let mut rows: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for block in read_file().split("\n\n").filter(|block| !block.starts_with('#')) {
+    for block in read_file()
+        .split("\n\n")
+        .filter(|block| !block.starts_with('#'))
+    {
         let title = block.split(':').next().expect("a title");
-        rows.entry(title.to_owned()).or_default().push(block.trim_end().to_owned());
+        rows.entry(title.to_owned())
+            .or_default()
+            .push(block.trim_end().to_owned());
     }
     rows
 }
@@ -74,7 +88,9 @@ fn run_script(script: &str) -> String {
     let mut out = lines.next().expect("a title").to_owned();
     let mut rules = Rules::plain(Priority::Medium);
     if let Some(line) = lines.next_if(|line| line.starts_with("rules")) {
-        line.split(' ').skip(1).for_each(|word| script::apply_rule(&mut rules, word));
+        line.split(' ')
+            .skip(1)
+            .for_each(|word| script::apply_rule(&mut rules, word));
         let _ = write!(out, "\n{line}");
     }
     let mut alarm = Alarm::new(rules.priority);

@@ -1,4 +1,5 @@
-//! The keyring's part in TLS handshakes: selects the certificate to present, and identifies clients by their certificates.
+//! The keyring's part in TLS handshakes: selects the certificate to present, and identifies clients
+//! by their certificates.
 
 use super::Keyring;
 use crate::certificate::{self, Claims, NODE_NAME};
@@ -35,15 +36,29 @@ pub(super) struct LoadedKeys {
 
 impl LoadedKeys {
     pub(super) fn of(record: KeyringRecord) -> Result<Self, KeyError> {
-        let trusted: Vec<_> = record.site.iter().flat_map(|site| &site.authorities).map(Ca::of).map(|ca| (ca.fingerprint(), ca)).collect();
+        let trusted: Vec<_> = record
+            .site
+            .iter()
+            .flat_map(|site| &site.authorities)
+            .map(Ca::of)
+            .map(|ca| (ca.fingerprint(), ca))
+            .collect();
         let chain = match trusted.first() {
             Some((_, ca)) => vec![record.certificate.clone(), ca.0.to_vec()],
             None => vec![certificate::self_signed(&record.key)?],
         };
-        let key = Claims::of(&chain[0]).ok_or_else(|| KeyError::unusable("the node's certificate cannot be read"))?.key;
+        let key = Claims::of(&chain[0])
+            .ok_or_else(|| KeyError::unusable("the node's certificate cannot be read"))?
+            .key;
         let identity = tls::certified(chain, &record.key)?;
         Ok(Self {
-            client_tls: Tls::new(trusted.iter().map(|(trusted, _)| trusted.0.to_vec()).collect(), Some(identity.clone())),
+            client_tls: Tls::new(
+                trusted
+                    .iter()
+                    .map(|(trusted, _)| trusted.0.to_vec())
+                    .collect(),
+                Some(identity.clone()),
+            ),
             for_nodes: tls::for_nodes(identity.clone()),
             for_programs: tls::for_clients(identity.clone(), tls::HTTP2),
             for_browsers: tls::for_clients(identity.clone(), tls::HTTP1),
@@ -56,26 +71,39 @@ impl LoadedKeys {
 }
 
 impl Keyring {
-    /// Returns a client configuration that trusts the nodes of this CA, and presents this node's certificate.
+    /// Returns a client configuration that trusts the nodes of this CA, and presents this node's
+    /// certificate.
     #[must_use]
     pub fn client_tls_for_ca(&self, authority: Fingerprint) -> Tls {
-        Tls::new(vec![authority.0.to_vec()], Some(self.loaded().identity.clone()))
+        Tls::new(
+            vec![authority.0.to_vec()],
+            Some(self.loaded().identity.clone()),
+        )
     }
 
     /// Like [`Self::client_tls_for_ca`], for the site that issued a join code.
     #[must_use]
     pub fn client_tls_for_join(&self, code: &JoinCode) -> Tls {
-        Tls::new(vec![code.pin.to_vec()], Some(self.loaded().identity.clone()))
+        Tls::new(
+            vec![code.pin.to_vec()],
+            Some(self.loaded().identity.clone()),
+        )
     }
 
     /// Returns the client configuration for calls to other nodes, or `None` if they do not use TLS.
     #[must_use]
     pub fn peer_tls(&self) -> Option<Tls> {
         let loaded = self.loaded();
-        loaded.record.site.as_ref().is_some_and(|site| site.speaks_tls).then(|| loaded.client_tls.clone())
+        loaded
+            .record
+            .site
+            .as_ref()
+            .is_some_and(|site| site.speaks_tls)
+            .then(|| loaded.client_tls.clone())
     }
 
-    /// Sets the external certificate, which is presented to browsers that request one of its names. Only the first call has an effect.
+    /// Sets the external certificate, which is presented to browsers that request one of its names.
+    /// Only the first call has an effect.
     pub fn set_external_certificate(&self, certificate: ExternalCertificate) {
         let _ = self.0.external_certificate.set(certificate);
     }
@@ -86,15 +114,23 @@ impl Keyring {
         self.0.external_certificate.get()
     }
 
-    /// Sets the cluster members and their addresses, where known. Handshakes from these addresses do not queue behind those of other
-    /// clients. Once a member has connected, its source address is used instead.
+    /// Sets the cluster members and their addresses, where known. Handshakes from these addresses
+    /// do not queue behind those of other clients. Once a member has connected, its source address
+    /// is used instead.
     pub fn set_members(&self, members: &BTreeMap<NodeId, Option<IpAddr>>) {
         let mut addresses = self.0.members.lock();
-        *addresses = members.iter().filter_map(|(id, address)| Some((*id, addresses.get(id).copied().or(*address)?))).collect();
+        *addresses = members
+            .iter()
+            .filter_map(|(id, address)| Some((*id, addresses.get(id).copied().or(*address)?)))
+            .collect();
     }
 
     pub(crate) fn has_member_at(&self, address: IpAddr) -> bool {
-        self.0.members.lock().values().any(|member_address| *member_address == address)
+        self.0
+            .members
+            .lock()
+            .values()
+            .any(|member_address| *member_address == address)
     }
 
     pub(crate) fn accepts_tls(&self, purpose: Purpose) -> bool {
@@ -105,17 +141,32 @@ impl Keyring {
             }
     }
 
-    /// Returns the server configuration for a client that requests the server name `name`. If it requests none, `local_ip` is
-    /// used as the name.
-    pub(crate) fn server_config(&self, purpose: Purpose, name: Option<&str>, local_ip: IpAddr) -> Option<Arc<ServerConfig>> {
+    /// Returns the server configuration for a client that requests the server name `name`. If it
+    /// requests none, `local_ip` is used as the name.
+    pub(crate) fn server_config(
+        &self,
+        purpose: Purpose,
+        name: Option<&str>,
+        local_ip: IpAddr,
+    ) -> Option<Arc<ServerConfig>> {
         let loaded = Some(self.loaded()).filter(|loaded| !loaded.trusted.is_empty());
         match (purpose, name) {
-            (Purpose::Grpc, Some(SETUP_NAME)) => self.0.setup.read().as_ref().map(|setup| setup.server_config.clone()),
+            (Purpose::Grpc, Some(SETUP_NAME)) => self
+                .0
+                .setup
+                .read()
+                .as_ref()
+                .map(|setup| setup.server_config.clone()),
             (Purpose::Grpc, Some(NODE_NAME)) => Some(loaded?.for_nodes.clone()),
             (Purpose::Grpc, _) => Some(loaded?.for_programs.clone()),
             (Purpose::Http, _) => {
-                let requested = name.and_then(|name| ServerName::try_from(name).ok()).unwrap_or_else(|| local_ip.into());
-                match self.external_certificate().filter(|external| loaded.is_none() || external.is_valid_for(&requested)) {
+                let requested = name
+                    .and_then(|name| ServerName::try_from(name).ok())
+                    .unwrap_or_else(|| local_ip.into());
+                match self
+                    .external_certificate()
+                    .filter(|external| loaded.is_none() || external.is_valid_for(&requested))
+                {
                     Some(external) => Some(external.config()),
                     None => Some(loaded?.for_browsers.clone()),
                 }
@@ -123,15 +174,28 @@ impl Keyring {
         }
     }
 
-    /// Records the identity in a client's certificate. The client has already proven that it holds the certificate's key.
-    pub(crate) fn identify_client(&self, certificate: &CertificateDer<'_>, info: &mut ConnectionInfo) {
-        let Some(claims) = Claims::of(certificate) else { return };
+    /// Records the identity in a client's certificate. The client has already proven that it holds
+    /// the certificate's key.
+    pub(crate) fn identify_client(
+        &self,
+        certificate: &CertificateDer<'_>,
+        info: &mut ConnectionInfo,
+    ) {
+        let Some(claims) = Claims::of(certificate) else {
+            return;
+        };
         info.key = Some(claims.key);
         let loaded = self.loaded();
-        let signer = loaded.trusted.iter().find(|(_, ca)| tls::has_signed(&ca.0, certificate));
+        let signer = loaded
+            .trusted
+            .iter()
+            .find(|(_, ca)| tls::has_signed(&ca.0, certificate));
         if let Some((node, (authority, _))) = claims.node.zip(signer) {
             (info.transport, info.authority) = (Transport::Member(node), Some(*authority));
-            self.0.members.lock().extend(info.address.map(|address| (node, address.ip())));
+            self.0
+                .members
+                .lock()
+                .extend(info.address.map(|address| (node, address.ip())));
         }
     }
 }

@@ -1,7 +1,9 @@
-//! The keys of one node: its private key, which never leaves it, and the site's keys, which every node has.
+//! The keys of one node: its private key, which never leaves it, and the site's keys, which every
+//! node has.
 //!
-//! A change is on disk before any connection sees it. The TLS policy for outgoing and incoming calls is stored with the keys. So it is in
-//! effect from the start of the process, before any log entry is applied. Every method that changes the keys blocks on the disk write.
+//! A change is on disk before any connection sees it. The TLS policy for outgoing and incoming
+//! calls is stored with the keys. So it is in effect from the start of the process, before any log
+//! entry is applied. Every method that changes the keys blocks on the disk write.
 
 mod handshake;
 mod setup;
@@ -26,7 +28,8 @@ use std::sync::{Arc, OnceLock};
 pub struct Policy {
     /// Increases with each change.
     pub step: u64,
-    /// The trusted CAs; the first one signs. If this is empty, the node keeps its current CAs for clients and secrets.
+    /// The trusted CAs; the first one signs. If this is empty, the node keeps its current CAs for
+    /// clients and secrets.
     pub authorities: Vec<Fingerprint>,
     /// Whether calls to other nodes use TLS.
     pub speaks_tls: bool,
@@ -56,15 +59,20 @@ impl fmt::Debug for Keyring {
 }
 
 impl Keyring {
-    /// Reads the keys in a data directory, if it has any. Writes nothing. `names` are the host names and addresses at which users reach the
-    /// node.
+    /// Reads the keys in a data directory, if it has any. Writes nothing. `names` are the host
+    /// names and addresses at which users reach the node.
     ///
     /// # Errors
     /// Fails if the keys are unreadable or corrupt.
     pub fn open(data_dir: &Path, names: Vec<String>) -> Result<Self, KeyError> {
         let record = match store::read(data_dir)? {
             Some(record) => record,
-            None => KeyringRecord { key: rcgen::KeyPair::generate().map_err(KeyError::unusable)?.serialize_der(), ..Default::default() },
+            None => KeyringRecord {
+                key: rcgen::KeyPair::generate()
+                    .map_err(KeyError::unusable)?
+                    .serialize_der(),
+                ..Default::default()
+            },
         };
         Ok(Self(Arc::new(Inner {
             data_dir: data_dir.to_owned(),
@@ -86,7 +94,10 @@ impl Keyring {
     /// Returns whether the node trusts certificates from this CA.
     #[must_use]
     pub fn trusts(&self, authority: Fingerprint) -> bool {
-        self.loaded().trusted.iter().any(|(trusted, _)| *trusted == authority)
+        self.loaded()
+            .trusted
+            .iter()
+            .any(|(trusted, _)| *trusted == authority)
     }
 
     /// Returns whether the node has this CA's private key, regardless of whether the CA is trusted.
@@ -98,13 +109,21 @@ impl Keyring {
     /// Returns the step number of the last [`Policy`] that was applied.
     #[must_use]
     pub fn step(&self) -> u64 {
-        self.loaded().record.site.as_ref().map_or(0, |site| site.step)
+        self.loaded()
+            .record
+            .site
+            .as_ref()
+            .map_or(0, |site| site.step)
     }
 
     /// Returns whether the inter-node services accept only members.
     #[must_use]
     pub fn is_members_only(&self) -> bool {
-        self.loaded().record.site.as_ref().is_some_and(|site| site.members_only)
+        self.loaded()
+            .record
+            .site
+            .as_ref()
+            .is_some_and(|site| site.members_only)
     }
 
     /// Returns the fingerprint of the node's own key.
@@ -113,7 +132,8 @@ impl Keyring {
         self.loaded().key
     }
 
-    /// Like [`Self::key`], but first makes sure that the key is on disk. Use this before sending the fingerprint to a site.
+    /// Like [`Self::key`], but first makes sure that the key is on disk. Use this before sending
+    /// the fingerprint to a site.
     ///
     /// # Errors
     /// Fails if the key cannot be written.
@@ -124,14 +144,18 @@ impl Keyring {
         Ok(self.key())
     }
 
-    /// Generates and stores a CA, to be proposed to the site. It is not trusted until a [`Policy`] lists it.
+    /// Generates and stores a CA, to be proposed to the site. It is not trusted until a [`Policy`]
+    /// lists it.
     ///
     /// # Errors
     /// Fails if the CA cannot be written.
     pub fn generate_ca(&self) -> Result<Fingerprint, KeyError> {
         let generated = authority::generate()?;
         let fingerprint = Fingerprint::of(&generated.certificate);
-        self.import_site_keys(SiteKeys { authorities: vec![generated], ..Default::default() })?;
+        self.import_site_keys(SiteKeys {
+            authorities: vec![generated],
+            ..Default::default()
+        })?;
         Ok(fingerprint)
     }
 
@@ -140,7 +164,11 @@ impl Keyring {
     /// # Errors
     /// Fails if the node has no site keys.
     pub fn export_site_keys(&self) -> Result<SiteKeys, KeyError> {
-        self.loaded().record.site.clone().ok_or_else(KeyError::no_site_keys)
+        self.loaded()
+            .record
+            .site
+            .clone()
+            .ok_or_else(KeyError::no_site_keys)
     }
 
     /// Stores keys from another node. Their CAs are not trusted until a [`Policy`] lists them.
@@ -148,7 +176,10 @@ impl Keyring {
     /// # Errors
     /// Fails if the keys are invalid or cannot be written.
     pub fn import_site_keys(&self, shared: SiteKeys) -> Result<(), KeyError> {
-        shared.authorities.iter().try_for_each(|shared| authority::issuer(shared).map(drop))?;
+        shared
+            .authorities
+            .iter()
+            .try_for_each(|shared| authority::issuer(shared).map(drop))?;
         self.change(|record| {
             for authority in shared.authorities {
                 add_once(&mut record.spare, authority);
@@ -160,37 +191,72 @@ impl Keyring {
         })
     }
 
-    /// Joins a site. Adopts the keys and the [`Policy`] step number of the node that admitted this one, and issues this node's certificate.
-    pub fn adopt(&self, shared: SiteKeys, site_id: [u8; 16], node: NodeId, now: Timestamp) -> Result<(), KeyError> {
+    /// Joins a site. Adopts the keys and the [`Policy`] step number of the node that admitted this
+    /// one, and issues this node's certificate.
+    pub fn adopt(
+        &self,
+        shared: SiteKeys,
+        site_id: [u8; 16],
+        node: NodeId,
+        now: Timestamp,
+    ) -> Result<(), KeyError> {
         self.change(|record| {
-            (record.site, record.site_id, record.node_id) = (Some(shared), site_id.to_vec(), node.0);
+            (record.site, record.site_id, record.node_id) =
+                (Some(shared), site_id.to_vec(), node.0);
             record.entering = true;
             self.sign(record, now)
         })
     }
 
-    /// Applies the site's policy. When a CA is dropped, only its encryption key is kept, to decrypt existing secrets.
+    /// Applies the site's policy. When a CA is dropped, only its encryption key is kept, to decrypt
+    /// existing secrets.
     ///
     /// # Errors
     /// Fails if the node lacks one of the CAs, or cannot write the keys.
-    pub fn apply_policy(&self, policy: &Policy, site_id: [u8; 16], node: NodeId, now: Timestamp) -> Result<(), KeyError> {
+    pub fn apply_policy(
+        &self,
+        policy: &Policy,
+        site_id: [u8; 16],
+        node: NodeId,
+        now: Timestamp,
+    ) -> Result<(), KeyError> {
         self.change(|record| {
-            let wanted: Option<Vec<_>> = policy.authorities.iter().map(|wanted| find_ca(record, *wanted).cloned()).collect();
-            let wanted = wanted.ok_or_else(|| KeyError::new(ErrorCode::KeysChanging, "this node has not received the site's keys yet"))?;
+            let wanted: Option<Vec<_>> = policy
+                .authorities
+                .iter()
+                .map(|wanted| find_ca(record, *wanted).cloned())
+                .collect();
+            let wanted = wanted.ok_or_else(|| {
+                KeyError::new(
+                    ErrorCode::KeysChanging,
+                    "this node has not received the site's keys yet",
+                )
+            })?;
             let site = record.site.get_or_insert_default();
-            (site.step, site.speaks_tls, site.members_only) = (policy.step, policy.speaks_tls, policy.members_only);
+            (site.step, site.speaks_tls, site.members_only) =
+                (policy.step, policy.speaks_tls, policy.members_only);
             if wanted.is_empty() {
                 return Ok(());
             }
             let previous_cas = std::mem::replace(&mut site.authorities, wanted);
-            let is_certificate_current =
-                previous_cas.first() == site.authorities.first() && record.node_id == node.0 && record.site_id == site_id;
-            record.spare.retain(|spare| !site.authorities.contains(spare) && !previous_cas.contains(spare));
-            for dropped in previous_cas.into_iter().filter(|ca| !site.authorities.contains(ca)) {
+            let is_certificate_current = previous_cas.first() == site.authorities.first()
+                && record.node_id == node.0
+                && record.site_id == site_id;
+            record
+                .spare
+                .retain(|spare| !site.authorities.contains(spare) && !previous_cas.contains(spare));
+            for dropped in previous_cas
+                .into_iter()
+                .filter(|ca| !site.authorities.contains(ca))
+            {
                 add_once(&mut site.retired_seals, dropped.seal);
             }
             (record.site_id, record.node_id) = (site_id.to_vec(), node.0);
-            if is_certificate_current { Ok(()) } else { self.sign(record, now) }
+            if is_certificate_current {
+                Ok(())
+            } else {
+                self.sign(record, now)
+            }
         })
     }
 
@@ -203,16 +269,21 @@ impl Keyring {
             return Ok(());
         }
         self.change(|record| {
-            *record = KeyringRecord { key: std::mem::take(&mut record.key), ..Default::default() };
+            *record = KeyringRecord {
+                key: std::mem::take(&mut record.key),
+                ..Default::default()
+            };
             Ok(())
         })
     }
 
-    /// Returns whether the node's certificate expires soon, is not valid yet, or has outdated names.
+    /// Returns whether the node's certificate expires soon, is not valid yet, or has outdated
+    /// names.
     #[must_use]
     pub fn needs_renewal(&self, now: Timestamp) -> bool {
         let loaded = self.loaded();
-        Claims::of(&loaded.record.certificate).is_some_and(|claims| claims.needs_renewal(now) || loaded.record.names != self.0.names)
+        Claims::of(&loaded.record.certificate)
+            .is_some_and(|claims| claims.needs_renewal(now) || loaded.record.names != self.0.names)
     }
 
     /// Issues a new certificate. Open connections are not affected.
@@ -237,28 +308,53 @@ impl Keyring {
     /// Fails if none of this node's keys decrypts it.
     pub fn decrypt_secret(&self, name: &str, encrypted: &[u8]) -> Result<Vec<u8>, KeyError> {
         let loaded = self.loaded();
-        let site = loaded.record.site.as_ref().ok_or_else(KeyError::no_site_keys)?;
-        let mut keys = site.authorities.iter().map(|authority| &authority.seal).chain(&site.retired_seals);
+        let site = loaded
+            .record
+            .site
+            .as_ref()
+            .ok_or_else(KeyError::no_site_keys)?;
+        let mut keys = site
+            .authorities
+            .iter()
+            .map(|authority| &authority.seal)
+            .chain(&site.retired_seals);
         let decrypted = keys.find_map(|key| encryption::decrypt(key, name, encrypted));
-        decrypted.ok_or_else(|| KeyError::new(ErrorCode::SealedByOther, format!("none of this node's keys decrypts the secret {name:?}")))
+        decrypted.ok_or_else(|| {
+            KeyError::new(
+                ErrorCode::SealedByOther,
+                format!("none of this node's keys decrypts the secret {name:?}"),
+            )
+        })
     }
 
     fn loaded(&self) -> Arc<LoadedKeys> {
         self.0.loaded.read().clone()
     }
 
-    fn change(&self, change: impl FnOnce(&mut KeyringRecord) -> Result<(), KeyError>) -> Result<(), KeyError> {
+    fn change(
+        &self,
+        change: impl FnOnce(&mut KeyringRecord) -> Result<(), KeyError>,
+    ) -> Result<(), KeyError> {
         let _one_at_a_time = self.0.changing.lock();
         let mut record = self.loaded().record.clone();
         change(&mut record)?;
         let loaded = LoadedKeys::of(record)?;
-        store::write(&self.0.data_dir, &loaded.record, loaded.trusted.first().map(|(_, ca)| ca))?;
+        store::write(
+            &self.0.data_dir,
+            &loaded.record,
+            loaded.trusted.first().map(|(_, ca)| ca),
+        )?;
         *self.0.loaded.write() = Arc::new(loaded);
         Ok(())
     }
 
     fn sign(&self, record: &mut KeyringRecord, now: Timestamp) -> Result<(), KeyError> {
-        let subject = Subject { site: &record.site_id, node: NodeId(record.node_id), names: &self.0.names, key: &record.key };
+        let subject = Subject {
+            site: &record.site_id,
+            node: NodeId(record.node_id),
+            names: &self.0.names,
+            key: &record.key,
+        };
         record.certificate = certificate::issue(signer(record)?, &subject, now)?;
         record.names.clone_from(&self.0.names);
         Ok(())
@@ -266,11 +362,20 @@ impl Keyring {
 }
 
 fn signer(record: &KeyringRecord) -> Result<&AuthorityKeys, KeyError> {
-    record.site.as_ref().and_then(|site| site.authorities.first()).ok_or_else(KeyError::no_site_keys)
+    record
+        .site
+        .as_ref()
+        .and_then(|site| site.authorities.first())
+        .ok_or_else(KeyError::no_site_keys)
 }
 
 fn find_ca(record: &KeyringRecord, wanted: Fingerprint) -> Option<&AuthorityKeys> {
-    record.site.iter().flat_map(|site| &site.authorities).chain(&record.spare).find(|ca| Fingerprint::of(&ca.certificate) == wanted)
+    record
+        .site
+        .iter()
+        .flat_map(|site| &site.authorities)
+        .chain(&record.spare)
+        .find(|ca| Fingerprint::of(&ca.certificate) == wanted)
 }
 
 fn add_once<T: PartialEq>(items: &mut Vec<T>, item: T) {

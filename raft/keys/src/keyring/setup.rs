@@ -1,5 +1,6 @@
-//! Setup of a node that has no site yet. A user who can read `DATA/setup-code` can use it to reach the node remotely. That connection uses
-//! TLS with a temporary CA, which is generated for this purpose and lasts as long as the process.
+//! Setup of a node that has no site yet. A user who can read `DATA/setup-code` can use it to reach
+//! the node remotely. That connection uses TLS with a temporary CA, which is generated for this
+//! purpose and lasts as long as the process.
 
 use super::Keyring;
 use crate::certificate::{self, Subject};
@@ -19,32 +20,63 @@ pub(super) struct Setup {
 }
 
 impl Keyring {
-    /// Writes a new setup code. If `requires_authentication` is set, the node requires authentication from now on.
+    /// Writes a new setup code. If `requires_authentication` is set, the node requires
+    /// authentication from now on.
     ///
     /// # Errors
     /// Fails if the code cannot be written.
-    pub fn begin_setup(&self, requires_authentication: bool, now: Timestamp) -> Result<(), KeyError> {
+    pub fn begin_setup(
+        &self,
+        requires_authentication: bool,
+        now: Timestamp,
+    ) -> Result<(), KeyError> {
         let authority = authority::generate()?;
         let key = self.loaded().record.key.clone();
-        let certificate = certificate::issue(&authority, &Subject { site: &[0; 16], node: NodeId(0), names: &[], key: &key }, now)?;
+        let certificate = certificate::issue(
+            &authority,
+            &Subject {
+                site: &[0; 16],
+                node: NodeId(0),
+                names: &[],
+                key: &key,
+            },
+            now,
+        )?;
         let code = JoinCode::new(Fingerprint::of(&authority.certificate))?;
-        let server_config = tls::for_clients(tls::certified(vec![certificate, authority.certificate], &key)?, tls::HTTP2);
+        let server_config = tls::for_clients(
+            tls::certified(vec![certificate, authority.certificate], &key)?,
+            tls::HTTP2,
+        );
         let path = self.0.data_dir.join(SETUP_CODE);
-        files::write_private(&path, &[format!("{code}\n").as_bytes()]).map_err(|error| KeyError::at(&path, error))?;
-        *self.0.setup.write() = Some(Setup { server_config, code: code.hash(), requires_authentication });
+        files::write_private(&path, &[format!("{code}\n").as_bytes()])
+            .map_err(|error| KeyError::at(&path, error))?;
+        *self.0.setup.write() = Some(Setup {
+            server_config,
+            code: code.hash(),
+            requires_authentication,
+        });
         Ok(())
     }
 
     /// Returns whether this is the code that the node wrote, and the code is still valid.
     #[must_use]
     pub fn is_setup_code(&self, code: &JoinCode) -> bool {
-        self.0.setup.read().as_ref().is_some_and(|setup| setup.code == code.hash())
+        self.0
+            .setup
+            .read()
+            .as_ref()
+            .is_some_and(|setup| setup.code == code.hash())
     }
 
-    /// Returns whether the node is waiting for a site, and its setup does not require authentication.
+    /// Returns whether the node is waiting for a site, and its setup does not require
+    /// authentication.
     #[must_use]
     pub fn allows_unauthenticated_setup(&self) -> bool {
-        self.0.setup.read().as_ref().is_some_and(|setup| !setup.requires_authentication)
+        self.0
+            .setup
+            .read()
+            .as_ref()
+            .is_some_and(|setup| !setup.requires_authentication)
     }
 
     /// Invalidates the setup code, once the node belongs to a site.
@@ -55,15 +87,23 @@ impl Keyring {
         }
     }
 
-    /// Returns whether the node must require authentication regardless of its replicated state. That is the case if its setup requires
-    /// authentication. It is also the case while the node is joining or initializing a site with keys, because it has not received the
-    /// site's access settings yet.
+    /// Returns whether the node must require authentication regardless of its replicated state.
+    /// That is the case if its setup requires authentication. It is also the case while the node is
+    /// joining or initializing a site with keys, because it has not received the site's access
+    /// settings yet.
     #[must_use]
     pub fn forces_authentication(&self) -> bool {
-        self.is_entering() || self.0.setup.read().as_ref().is_some_and(|setup| setup.requires_authentication)
+        self.is_entering()
+            || self
+                .0
+                .setup
+                .read()
+                .as_ref()
+                .is_some_and(|setup| setup.requires_authentication)
     }
 
-    /// Returns whether the node is in the middle of initializing a site with authentication, or of joining a site with a join code.
+    /// Returns whether the node is in the middle of initializing a site with authentication, or of
+    /// joining a site with a join code.
     #[must_use]
     pub fn is_entering(&self) -> bool {
         self.loaded().record.entering

@@ -1,5 +1,6 @@
-//! Creates, expires and revokes tokens and login sessions. Expiry is checked on use. A revocation is final. An expiry is final too, unless
-//! a correction sets the site time back (see `time_correction`).
+//! Creates, expires and revokes tokens and login sessions. Expiry is checked on use. A revocation
+//! is final. An expiry is final too, unless a correction sets the site time back (see
+//! `time_correction`).
 
 use super::check_capacity;
 use super::operation::ChangeResult;
@@ -23,18 +24,20 @@ pub const TOKEN_LIFETIME_MAX: Duration = Duration::from_secs(366 * DAY_S);
 pub const SESSION_IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// Maximum lifetime of a login session. It covers a long shift.
 pub const SESSION_LIFETIME_MAX: Duration = Duration::from_secs(12 * 3_600);
-/// Maximum number of valid tokens: two per user at the maximum number of users. A token takes 200 bytes, 2 KB at most.
+/// Maximum number of valid tokens: two per user at the maximum number of users. A token takes 200
+/// bytes, 2 KB at most.
 pub const TOKENS_MAX: usize = 1_000;
-/// Maximum number of login sessions per user. A further login ends the session that has been idle longest. The sessions of all users take
-/// 3 MB at most.
+/// Maximum number of login sessions per user. A further login ends the session that has been idle
+/// longest. The sessions of all users take 3 MB at most.
 pub const SESSIONS_MAX: usize = 32;
-/// The number of ended credentials that are kept, so that a rejection can explain why they ended. This covers ten days at a hundred logins
-/// a day.
+/// The number of ended credentials that are kept, so that a rejection can explain why they ended.
+/// This covers ten days at a hundred logins a day.
 pub const ENDED_CREDENTIALS_MAX: usize = 1_000;
-/// How often the use of a login session is reported to the log. A session ends at most this much too early, and 60 active users cause one
-/// entry a second.
+/// How often the use of a login session is reported to the log. A session ends at most this much
+/// too early, and 60 active users cause one entry a second.
 const SESSION_USE_REPORT_INTERVAL: Duration = Duration::from_secs(60);
-/// How often the use of a token is reported. The time of its last use only helps an admin decide whether the token is still needed.
+/// How often the use of a token is reported. The time of its last use only helps an admin decide
+/// whether the token is still needed.
 const TOKEN_USE_REPORT_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// The SHA-256 hash of a token. A token has 256 random bits, so it needs no slow hash.
@@ -55,7 +58,8 @@ pub struct Credential {
     pub user: Option<Name>,
     /// The purpose of a token; `None` for a login session.
     pub label: Option<Name>,
-    /// The upper limit of the credential's permissions. If empty, it has all permissions of its user.
+    /// The upper limit of the credential's permissions. If empty, it has all permissions of its
+    /// user.
     pub grants: Vec<Grant>,
     pub created: Timestamp,
     /// The latest time at which the credential ends.
@@ -88,8 +92,12 @@ impl Credential {
     /// Returns when the credential ended, or when it will end if it is not used again.
     #[must_use]
     pub fn ends_at(&self) -> Timestamp {
-        let idle = self.is_session().then(|| self.last_used.saturating_add(SESSION_IDLE_TIMEOUT));
-        idle.into_iter().chain(self.revoked).fold(self.expires, Timestamp::min)
+        let idle = self
+            .is_session()
+            .then(|| self.last_used.saturating_add(SESSION_IDLE_TIMEOUT));
+        idle.into_iter()
+            .chain(self.revoked)
+            .fold(self.expires, Timestamp::min)
     }
 
     /// Returns whether the credential is neither revoked nor expired.
@@ -98,9 +106,11 @@ impl Credential {
         self.revoked.is_none() && now < self.ends_at()
     }
 
-    /// From feature level 3 on an expired token can be revoked too, because a correction of the site time could make it valid again.
+    /// From feature level 3 on an expired token can be revoked too, because a correction of the
+    /// site time could make it valid again.
     fn can_be_revoked(&self, now: Timestamp, level: FeatureLevel) -> bool {
-        self.is_valid(now) || (level >= FeatureLevel::Three && self.revoked.is_none() && !self.is_session())
+        self.is_valid(now)
+            || (level >= FeatureLevel::Three && self.revoked.is_none() && !self.is_session())
     }
 
     /// Returns whether a node that sees this credential in use should report the use.
@@ -115,8 +125,14 @@ impl Credential {
     }
 
     pub(super) fn describe(&self) -> Message {
-        let owner = self.user.as_ref().map_or_else(|| msg!(the_site), Name::to_message);
-        self.label.as_ref().map_or_else(|| msg!(session_of, owner), |label| msg!(token_of, owner, label))
+        let owner = self
+            .user
+            .as_ref()
+            .map_or_else(|| msg!(the_site), Name::to_message);
+        self.label.as_ref().map_or_else(
+            || msg!(session_of, owner),
+            |label| msg!(token_of, owner, label),
+        )
     }
 }
 
@@ -132,12 +148,31 @@ impl Machine {
         let lifetime_text = check_token_lifetime(lifetime)?;
         let lifetime_max = self.token_lifetime_max(user.as_ref());
         if let Some(name) = user.as_ref().filter(|_| lifetime > lifetime_max) {
-            return Err(Rejection::new(ErrorCode::BadTokenTime, msg!(token_outlasts_account, name, format_lifetime(lifetime_max))));
+            return Err(Rejection::new(
+                ErrorCode::BadTokenTime,
+                msg!(token_outlasts_account, name, format_lifetime(lifetime_max)),
+            ));
         }
         self.check_token_grants(user.as_ref(), &grants)?;
-        check_capacity(msg!(tokens), self.valid_credentials().filter(|other| !other.is_session()).count(), TOKENS_MAX)?;
-        let permissions = if grants.is_empty() { msg!(permissions_of_user) } else { describe_grants(&grants) };
-        let token = Credential { digest, user, label: Some(label), grants, ..Credential::default() };
+        check_capacity(
+            msg!(tokens),
+            self.valid_credentials()
+                .filter(|other| !other.is_session())
+                .count(),
+            TOKENS_MAX,
+        )?;
+        let permissions = if grants.is_empty() {
+            msg!(permissions_of_user)
+        } else {
+            describe_grants(&grants)
+        };
+        let token = Credential {
+            digest,
+            user,
+            label: Some(label),
+            grants,
+            ..Credential::default()
+        };
         let detail = msg!(token_created, token.describe(), lifetime_text, permissions);
         self.issue_credential(token, lifetime)?;
         Ok(Some(detail))
@@ -150,10 +185,15 @@ impl Machine {
             Some(name) if self.user(name)?.disabled => Some(msg!(user_disabled, name)),
             Some(name) => {
                 let user_grants = &self.user(name)?.grants;
-                grants.iter().find(|grant| !grant.is_covered_by(user_grants, &self.site)).map(|grant| msg!(grant_exceeds_user, grant, name))
+                grants
+                    .iter()
+                    .find(|grant| !grant.is_covered_by(user_grants, &self.site))
+                    .map(|grant| msg!(grant_exceeds_user, grant, name))
             }
         };
-        problem.map_or(Ok(()), |message| Err(Rejection::new(ErrorCode::BadGrant, message)))
+        problem.map_or(Ok(()), |message| {
+            Err(Rejection::new(ErrorCode::BadGrant, message))
+        })
     }
 
     pub(super) fn log_in(
@@ -164,25 +204,52 @@ impl Machine {
         from: &str,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
-        if !self.user(name).is_ok_and(|user| user.password.is_some() && user.revision == revision && !user.disabled) {
+        if !self.user(name).is_ok_and(|user| {
+            user.password.is_some() && user.revision == revision && !user.disabled
+        }) {
             return Err(Rejection::new(ErrorCode::LoginFailed, msg!(login_failed)));
         }
-        if self.has_credential(&digest) { Ok(()) } else { self.start_session(name, digest, from, effects) }
+        if self.has_credential(&digest) {
+            Ok(())
+        } else {
+            self.start_session(name, digest, from, effects)
+        }
     }
 
-    /// Returns whether a credential with this hash is stored, even if it has ended. A retry of its login must then change nothing.
+    /// Returns whether a credential with this hash is stored, even if it has ended. A retry of its
+    /// login must then change nothing.
     #[must_use]
     pub fn has_credential(&self, digest: &Digest) -> bool {
-        self.access.credentials.get(&CredentialId::from_digest(digest)).is_some_and(|stored| stored.digest == *digest)
+        self.access
+            .credentials
+            .get(&CredentialId::from_digest(digest))
+            .is_some_and(|stored| stored.digest == *digest)
     }
 
-    pub(super) fn start_session(&mut self, name: &Name, digest: Digest, from: &str, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
+    pub(super) fn start_session(
+        &mut self,
+        name: &Name,
+        digest: Digest,
+        from: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Rejection> {
         let id = CredentialId::from_digest(&digest);
         let method = self.user(name)?.login_method();
-        let open_sessions = self.valid_credentials().filter(|other| other.is_session() && other.user.as_ref() == Some(name));
-        let open_sessions: Vec<_> = open_sessions.map(|session| (session.last_used, session.id())).collect();
+        let open_sessions = self
+            .valid_credentials()
+            .filter(|other| other.is_session() && other.user.as_ref() == Some(name));
+        let open_sessions: Vec<_> = open_sessions
+            .map(|session| (session.last_used, session.id()))
+            .collect();
         self.with_audit_identity(AuditIdentity::new(name.as_str(), method, from), |machine| {
-            machine.issue_credential(Credential { digest, user: Some(name.clone()), ..Credential::default() }, SESSION_LIFETIME_MAX)?;
+            machine.issue_credential(
+                Credential {
+                    digest,
+                    user: Some(name.clone()),
+                    ..Credential::default()
+                },
+                SESSION_LIFETIME_MAX,
+            )?;
             machine.write_audit(AuditEvent {
                 actor: name.as_str(),
                 action: "login",
@@ -192,7 +259,11 @@ impl Machine {
             });
             Ok::<_, Rejection>(())
         })?;
-        if let Some((_, least_recently_used)) = open_sessions.iter().min().filter(|_| open_sessions.len() >= SESSIONS_MAX) {
+        if let Some((_, least_recently_used)) = open_sessions
+            .iter()
+            .min()
+            .filter(|_| open_sessions.len() >= SESSIONS_MAX)
+        {
             self.revoke_user_credentials(name, |session| session.id() == *least_recently_used);
             effects.push(Effect::AccessChanged);
         }
@@ -200,42 +271,79 @@ impl Machine {
     }
 
     /// Stores a new credential, and evicts the oldest ended ones beyond the limit.
-    fn issue_credential(&mut self, credential: Credential, lifetime: Duration) -> Result<(), Rejection> {
+    fn issue_credential(
+        &mut self,
+        credential: Credential,
+        lifetime: Duration,
+    ) -> Result<(), Rejection> {
         let id = credential.id();
         let now = self.time;
         let credentials = &mut self.access.credentials;
         if credentials.contains_key(&id) {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(token_exists, id)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(token_exists, id),
+            ));
         }
-        let mut ended: Vec<_> =
-            credentials.values().filter(|other| !other.is_valid(now)).map(|other| (other.ends_at(), other.id())).collect();
+        let mut ended: Vec<_> = credentials
+            .values()
+            .filter(|other| !other.is_valid(now))
+            .map(|other| (other.ends_at(), other.id()))
+            .collect();
         ended.sort_unstable();
         for (_, evicted) in ended.iter().rev().skip(ENDED_CREDENTIALS_MAX) {
             credentials.remove(evicted);
         }
-        let from = self.audit_identity.as_ref().map(|identity| identity.from.clone()).unwrap_or_default();
-        credentials
-            .insert(id, Arc::new(Credential { created: now, last_used: now, expires: now.saturating_add(lifetime), from, ..credential }));
+        let from = self
+            .audit_identity
+            .as_ref()
+            .map(|identity| identity.from.clone())
+            .unwrap_or_default();
+        credentials.insert(
+            id,
+            Arc::new(Credential {
+                created: now,
+                last_used: now,
+                expires: now.saturating_add(lifetime),
+                from,
+                ..credential
+            }),
+        );
         Ok(())
     }
 
     pub(super) fn revoke_credential(&mut self, id: CredentialId) -> ChangeResult {
         if !self.access.credentials.contains_key(&id) {
-            return Err(Rejection::new(ErrorCode::UnknownToken, msg!(unknown_token_id, id)));
+            return Err(Rejection::new(
+                ErrorCode::UnknownToken,
+                msg!(unknown_token_id, id),
+            ));
         }
         let (now, level) = (self.time, self.feature_level);
-        let credential = self.access.credentials.get_mut(&id).filter(|credential| credential.can_be_revoked(now, level));
+        let credential = self
+            .access
+            .credentials
+            .get_mut(&id)
+            .filter(|credential| credential.can_be_revoked(now, level));
         Ok(credential.map(Arc::make_mut).map(|credential| {
             credential.revoked = Some(now);
             msg!(revoked, credential.describe())
         }))
     }
 
-    /// Revokes the tokens and login sessions of a user that match `filter`. Returns how many of them were still valid.
-    pub(super) fn revoke_user_credentials(&mut self, name: &Name, filter: impl Fn(&Credential) -> bool) -> usize {
+    /// Revokes the tokens and login sessions of a user that match `filter`. Returns how many of
+    /// them were still valid.
+    pub(super) fn revoke_user_credentials(
+        &mut self,
+        name: &Name,
+        filter: impl Fn(&Credential) -> bool,
+    ) -> usize {
         let mut ended = 0;
         for credential in self.access.credentials.values_mut() {
-            if credential.user.as_ref() == Some(name) && credential.can_be_revoked(self.time, self.feature_level) && filter(credential) {
+            if credential.user.as_ref() == Some(name)
+                && credential.can_be_revoked(self.time, self.feature_level)
+                && filter(credential)
+            {
                 ended += usize::from(credential.is_valid(self.time));
                 Arc::make_mut(credential).revoked = Some(self.time);
             }
@@ -251,29 +359,54 @@ impl Machine {
     }
 
     pub(super) fn mark_exposed(&mut self, id: CredentialId, from: &str) {
-        let Some(credential) = self.valid_credential_mut(id).filter(|credential| !credential.exposed) else { return };
+        let Some(credential) = self
+            .valid_credential_mut(id)
+            .filter(|credential| !credential.exposed)
+        else {
+            return;
+        };
         credential.exposed = true;
         let detail = msg!(credential_exposed, credential.describe(), from);
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "token", target: &id.to_string(), detail, reason: "" });
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "token",
+            target: &id.to_string(),
+            detail,
+            reason: "",
+        });
     }
 
     pub(super) fn valid_credentials(&self) -> impl Iterator<Item = &Arc<Credential>> {
-        self.access.credentials.values().filter(|credential| credential.is_valid(self.time))
+        self.access
+            .credentials
+            .values()
+            .filter(|credential| credential.is_valid(self.time))
     }
 
     pub(super) fn valid_credential_mut(&mut self, id: CredentialId) -> Option<&mut Credential> {
-        self.access.credentials.get_mut(&id).filter(|credential| credential.is_valid(self.time)).map(Arc::make_mut)
+        self.access
+            .credentials
+            .get_mut(&id)
+            .filter(|credential| credential.is_valid(self.time))
+            .map(Arc::make_mut)
     }
 }
 
 /// Checks that a token may last this long, and returns the lifetime as text.
 pub(super) fn check_token_lifetime(lifetime: Duration) -> Result<Message, Rejection> {
     if lifetime.is_zero() || lifetime > TOKEN_LIFETIME_MAX {
-        return Err(Rejection::new(ErrorCode::BadTokenTime, msg!(invalid_token_lifetime, format_lifetime(lifetime))));
+        return Err(Rejection::new(
+            ErrorCode::BadTokenTime,
+            msg!(invalid_token_lifetime, format_lifetime(lifetime)),
+        ));
     }
     Ok(format_lifetime(lifetime))
 }
 
 fn format_lifetime(lifetime: Duration) -> Message {
-    if lifetime.as_secs() < 2 * DAY_S { text::duration(lifetime).into() } else { msg!(days, lifetime.as_secs() / DAY_S) }
+    if lifetime.as_secs() < 2 * DAY_S {
+        text::duration(lifetime).into()
+    } else {
+        msg!(days, lifetime.as_secs() / DAY_S)
+    }
 }

@@ -1,5 +1,5 @@
-//! Resolves a token to a name and its permissions. `now` is the node's estimate of the site time. It is used only if it is later than the
-//! time in the state.
+//! Resolves a token to a name and its permissions. `now` is the node's estimate of the site time.
+//! It is used only if it is later than the time in the state.
 
 use super::{Credential, Digest, User};
 use crate::Machine;
@@ -43,19 +43,24 @@ impl Identity<'_> {
     pub fn auth_method(&self) -> String {
         match self.credential {
             None => "local".to_owned(),
-            Some(credential) if credential.is_session() => self.user.map_or("password", User::login_method).to_owned(),
+            Some(credential) if credential.is_session() => {
+                self.user.map_or("password", User::login_method).to_owned()
+            }
             Some(token) => format!("token {}", token.id()),
         }
     }
 
-    /// Returns whether the caller has a permission on a part of the site. A token never has more permissions than its user.
+    /// Returns whether the caller has a permission on a part of the site. A token never has more
+    /// permissions than its user.
     #[must_use]
     pub fn has_permission(&self, permission: Permission, target: &AccessTarget) -> bool {
         let allowed_by = |grants| allows(grants, permission, target, self.site);
         match (self.credential, self.user) {
             (None, _) => true,
             (Some(token), None) => allowed_by(&token.grants),
-            (Some(token), Some(user)) => allowed_by(&user.grants) && (token.grants.is_empty() || allowed_by(&token.grants)),
+            (Some(token), Some(user)) => {
+                allowed_by(&user.grants) && (token.grants.is_empty() || allowed_by(&token.grants))
+            }
         }
     }
 
@@ -67,14 +72,19 @@ impl Identity<'_> {
         if self.has_permission(permission, target) {
             return Ok(());
         }
-        let caller =
-            self.credential.filter(|credential| !credential.is_session()).map_or_else(|| self.name.as_str().into(), Credential::describe);
+        let caller = self
+            .credential
+            .filter(|credential| !credential.is_session())
+            .map_or_else(|| self.name.as_str().into(), Credential::describe);
         let target = match target {
             AccessTarget::Site => msg!(on_whole_site),
             AccessTarget::Anywhere => Message::default(),
             AccessTarget::Scope(scope) => msg!(on_scope, scope),
         };
-        Err(Rejection::new(ErrorCode::Forbidden, msg!(permission_missing, caller, permission, target)))
+        Err(Rejection::new(
+            ErrorCode::Forbidden,
+            msg!(permission_missing, caller, permission, target),
+        ))
     }
 
     /// Returns the effective grants, for display.
@@ -84,7 +94,11 @@ impl Identity<'_> {
             (None, _) => vec![Role::Admin.into()],
             (Some(token), None) => token.grants.clone(),
             (Some(token), Some(user)) if token.grants.is_empty() => user.grants.clone(),
-            (Some(token), Some(user)) => token.grants.iter().flat_map(|grant| grant.restrict_to(&user.grants, self.site)).collect(),
+            (Some(token), Some(user)) => token
+                .grants
+                .iter()
+                .flat_map(|grant| grant.restrict_to(&user.grants, self.site))
+                .collect(),
         }
     }
 }
@@ -94,45 +108,84 @@ impl Machine {
     ///
     /// # Errors
     /// Fails if the token is unknown, revoked or expired.
-    pub fn authenticate(&self, digest: &Digest, now: Timestamp) -> Result<Authentication, Rejection> {
+    pub fn authenticate(
+        &self,
+        digest: &Digest,
+        now: Timestamp,
+    ) -> Result<Authentication, Rejection> {
         let id = CredentialId::from_digest(digest);
-        let credential = self.access.credentials.get(&id).filter(|stored| stored.digest == *digest).ok_or_else(unknown_token)?;
+        let credential = self
+            .access
+            .credentials
+            .get(&id)
+            .filter(|stored| stored.digest == *digest)
+            .ok_or_else(unknown_token)?;
         check_valid(credential, now.max(self.time))?;
         Ok(Authentication::Credential(id))
     }
 
     /// Counts the users, login sessions and tokens that can create a join code.
     pub(super) fn count_admins(&self) -> usize {
-        let users = self.access.users.values().filter(|user| !user.disabled && user.grants.contains(&Role::Admin.into()));
-        let identities =
-            self.valid_credentials().filter_map(|credential| self.identify(&Authentication::Credential(credential.id()), self.time).ok());
-        users.count().saturating_add(identities.filter(|identity| identity.has_permission(Permission::Admin, &AccessTarget::Site)).count())
+        let users = self
+            .access
+            .users
+            .values()
+            .filter(|user| !user.disabled && user.grants.contains(&Role::Admin.into()));
+        let identities = self.valid_credentials().filter_map(|credential| {
+            self.identify(&Authentication::Credential(credential.id()), self.time)
+                .ok()
+        });
+        users.count().saturating_add(
+            identities
+                .filter(|identity| identity.has_permission(Permission::Admin, &AccessTarget::Site))
+                .count(),
+        )
     }
 
     /// Returns the identity of an authenticated caller.
     ///
     /// # Errors
     /// Fails if the credential is unknown, revoked or expired.
-    pub fn identify(&self, authentication: &Authentication, now: Timestamp) -> Result<Identity<'_>, Rejection> {
+    pub fn identify(
+        &self,
+        authentication: &Authentication,
+        now: Timestamp,
+    ) -> Result<Identity<'_>, Rejection> {
         let site = &*self.site;
         let credential = match authentication {
             Authentication::Local(local_user) => {
-                return Ok(Identity { name: format!("local:{local_user}"), user: None, credential: None, site });
+                return Ok(Identity {
+                    name: format!("local:{local_user}"),
+                    user: None,
+                    credential: None,
+                    site,
+                });
             }
-            Authentication::Credential(id) => self.access.credentials.get(id).ok_or_else(unknown_token)?,
+            Authentication::Credential(id) => {
+                self.access.credentials.get(id).ok_or_else(unknown_token)?
+            }
         };
         check_valid(credential, now.max(self.time))?;
         self.credential_identity(credential)
     }
 
-    /// Returns the identity that a credential stands for, without checking that the credential is still valid.
-    pub(crate) fn credential_identity<'a>(&'a self, credential: &'a Credential) -> Result<Identity<'a>, Rejection> {
+    /// Returns the identity that a credential stands for, without checking that the credential is
+    /// still valid.
+    pub(crate) fn credential_identity<'a>(
+        &'a self,
+        credential: &'a Credential,
+    ) -> Result<Identity<'a>, Rejection> {
         let (name, user) = match (&credential.user, &credential.label) {
             (Some(name), _) => (name.to_string(), Some(self.user(name)?)),
             (None, Some(label)) => (format!("token:{label}"), None),
             (None, None) => return Err(unknown_token()),
         };
-        Ok(Identity { name, user, credential: Some(credential), site: &self.site })
+        Ok(Identity {
+            name,
+            user,
+            credential: Some(credential),
+            site: &self.site,
+        })
     }
 }
 
@@ -147,5 +200,8 @@ fn check_valid(credential: &Credential, now: Timestamp) -> Result<(), Rejection>
         None if credential.ends_at() < credential.expires => msg!(credential_idle),
         None => msg!(credential_expired),
     };
-    Err(Rejection::new(ErrorCode::TokenEnded, joined!(credential.describe(), " ", end_reason)))
+    Err(Rejection::new(
+        ErrorCode::TokenEnded,
+        joined!(credential.describe(), " ", end_reason),
+    ))
 }

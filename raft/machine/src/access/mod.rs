@@ -1,13 +1,16 @@
-//! Authentication and authorization: users, their login sessions, tokens for programs, and encrypted secrets.
+//! Authentication and authorization: users, their login sessions, tokens for programs, and
+//! encrypted secrets.
 //!
 //! ```text
 //!   token ──► node: authenticate, authorize ──► ClientRequest ──► log ──► authorize again, against the state at that entry
 //!                     '─ denied: reported only as a count                   '─ the authenticated name becomes the actor
 //! ```
 //!
-//! The node's check only keeps denied requests out of the log. The state machine's check is authoritative, so nothing is accepted after the
-//! entry that revoked its token. This module sees no plaintext: passwords and tokens are stored as hashes, and secrets arrive encrypted. It
-//! trusts the nodes, so users, tokens and secrets can be set up only after the nodes authenticate each other.
+//! The node's check only keeps denied requests out of the log. The state machine's check is
+//! authoritative, so nothing is accepted after the entry that revoked its token. This module sees
+//! no plaintext: passwords and tokens are stored as hashes, and secrets arrive encrypted. It trusts
+//! the nodes, so users, tokens and secrets can be set up only after the nodes authenticate each
+//! other.
 
 mod approval;
 mod authorize;
@@ -23,8 +26,8 @@ mod warnings;
 
 pub use approval::APPROVAL_CODE_LEN;
 pub use credentials::{
-    Credential, Digest, ENDED_CREDENTIALS_MAX, SESSION_IDLE_TIMEOUT, SESSION_LIFETIME_MAX, SESSIONS_MAX, TOKEN_LIFETIME_DEFAULT,
-    TOKEN_LIFETIME_MAX, TOKENS_MAX, digest,
+    Credential, Digest, ENDED_CREDENTIALS_MAX, SESSION_IDLE_TIMEOUT, SESSION_LIFETIME_MAX,
+    SESSIONS_MAX, TOKEN_LIFETIME_DEFAULT, TOKEN_LIFETIME_MAX, TOKENS_MAX, digest,
 };
 pub use identity::{AuthenticatedCaller, Authentication, Identity};
 pub use oidc::{OIDC_GROUPS_MAX, OIDC_USERS_MAX, OidcAccount, OidcLogin, OidcProvider};
@@ -54,8 +57,8 @@ pub struct AccessState {
     pub exposed_nodes: BTreeSet<NodeId>,
     /// Counts the refused requests of unauthenticated clients.
     pub unauthenticated_refusals: RefusalWindow,
-    /// Counts the refused requests of authenticated clients. It is separate so that unauthenticated clients cannot use up the audit entries
-    /// that are allowed for authenticated ones.
+    /// Counts the refused requests of authenticated clients. It is separate so that unauthenticated
+    /// clients cannot use up the audit entries that are allowed for authenticated ones.
     pub authenticated_refusals: RefusalWindow,
     /// When the next alarm about an expiring token is raised or cleared.
     pub next_token_warning: Option<Timestamp>,
@@ -67,7 +70,14 @@ pub struct AccessState {
 impl AccessState {
     /// Returns when [`crate::LogCommand::FireTimers`] is due for this part of the state.
     pub(crate) fn next_timer(&self) -> Option<Timestamp> {
-        [self.next_token_warning, self.unauthenticated_refusals.due(), self.authenticated_refusals.due()].into_iter().flatten().min()
+        [
+            self.next_token_warning,
+            self.unauthenticated_refusals.due(),
+            self.authenticated_refusals.due(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }
 
@@ -86,7 +96,8 @@ pub enum AccessCommand {
     },
     /// Starts a login session after the node has validated an ID token.
     OidcLogin(Box<OidcLogin>),
-    /// Starts a login session for a program whose code a user has approved. The node has checked that the program has the code's secret.
+    /// Starts a login session for a program whose code a user has approved. The node has checked
+    /// that the program has the code's secret.
     ApprovedLogin {
         code: String,
         /// The hash of the session's token.
@@ -125,15 +136,29 @@ impl Machine {
         self.access.auth_required
     }
 
-    pub(crate) fn access_command(&mut self, command: AccessCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn access_command(
+        &mut self,
+        command: AccessCommand,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         match command {
-            AccessCommand::Login { user, revision, digest, from } => self.log_in(&user, revision, digest, &from, effects)?,
+            AccessCommand::Login {
+                user,
+                revision,
+                digest,
+                from,
+            } => self.log_in(&user, revision, digest, &from, effects)?,
             AccessCommand::OidcLogin(login) => self.log_in_with_oidc(*login, effects)?,
-            AccessCommand::ApprovedLogin { code, digest, from } => self.log_in_with_approval(&code, digest, &from, effects)?,
+            AccessCommand::ApprovedLogin { code, digest, from } => {
+                self.log_in_with_approval(&code, digest, &from, effects)?
+            }
             AccessCommand::ReportUsed { ids } => ids.into_iter().for_each(|id| self.mark_used(id)),
             AccessCommand::ReportExposed { id, from } => self.mark_exposed(id, &from),
             AccessCommand::ReportRefused(refused) => self.count_refusal(&refused),
-            AccessCommand::ReportListener { node, beyond_loopback } => self.set_node_exposed(node, beyond_loopback, effects),
+            AccessCommand::ReportListener {
+                node,
+                beyond_loopback,
+            } => self.set_node_exposed(node, beyond_loopback, effects),
         }
         Ok(Reply::Done)
     }
@@ -141,12 +166,23 @@ impl Machine {
     /// Fires the access timers that are due at the site time.
     pub(crate) fn fire_access_timers(&mut self, effects: &mut Vec<Effect>) {
         self.summarize_refusals();
-        if self.access.next_token_warning.is_some_and(|due| due <= self.time) {
+        if self
+            .access
+            .next_token_warning
+            .is_some_and(|due| due <= self.time)
+        {
             self.update_token_alarms(effects);
         }
     }
 }
 
 fn check_capacity(item_kind: Message, count: usize, max: usize) -> Result<(), Rejection> {
-    if count < max { Ok(()) } else { Err(Rejection::new(ErrorCode::TooLarge, msg!(capacity_reached, max, item_kind))) }
+    if count < max {
+        Ok(())
+    } else {
+        Err(Rejection::new(
+            ErrorCode::TooLarge,
+            msg!(capacity_reached, max, item_kind),
+        ))
+    }
 }

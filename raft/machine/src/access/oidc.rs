@@ -4,8 +4,9 @@
 //!   node: validates the ID token ──► OidcLogin (issuer, subject, groups) ──► finds or adds the user ──► an ordinary session
 //! ```
 //!
-//! A user is identified by issuer and subject, never by name. The user's grants always follow from the groups of the last login and the
-//! current grants of those groups. This module sees no token and no client secret.
+//! A user is identified by issuer and subject, never by name. The user's grants always follow from
+//! the groups of the last login and the current grants of those groups. This module sees no token
+//! and no client secret.
 
 use super::operation::ChangeResult;
 use super::users::describe_grants;
@@ -22,7 +23,8 @@ use std::time::Duration;
 
 /// Maximum number of groups with grants. It allows two for each of 50 areas.
 pub const OIDC_GROUPS_MAX: usize = 100;
-/// Maximum length of a group, a subject and each setting, in bytes. OpenID Connect allows a subject of 255.
+/// Maximum length of a group, a subject and each setting, in bytes. OpenID Connect allows a subject
+/// of 255.
 const TEXT_LEN_MAX: usize = 255;
 /// Logins add users only up to this total, so that an admin can always add a local user.
 pub const OIDC_USERS_MAX: usize = USERS_MAX - 20;
@@ -32,7 +34,8 @@ pub const OIDC_USERS_MAX: usize = USERS_MAX - 20;
 pub struct OidcProvider {
     pub issuer: String,
     pub client_id: String,
-    /// The client secret, encrypted with a key that the state machine never sees. Empty for a public client.
+    /// The client secret, encrypted with a key that the state machine never sees. Empty for a
+    /// public client.
     pub encrypted_secret: Vec<u8>,
     /// The provider's name on the login button.
     pub label: String,
@@ -40,7 +43,8 @@ pub struct OidcProvider {
     pub scopes: String,
     pub name_claim: String,
     pub groups_claim: String,
-    /// The provider does not report that a user has left. This limits how long the tokens of such a user keep working.
+    /// The provider does not report that a user has left. This limits how long the tokens of such a
+    /// user keep working.
     pub token_lifetime_max: Duration,
 }
 
@@ -69,18 +73,37 @@ impl Machine {
     /// Returns the name of the user who stands for an account.
     #[must_use]
     pub fn oidc_user(&self, issuer: &str, subject: &str) -> Option<&Name> {
-        let is_account = |user: &User| user.source == issuer && user.oidc.as_ref().is_some_and(|account| account.subject == subject);
-        self.access.users.iter().find(|(_, user)| is_account(user)).map(|(name, _)| name)
+        let is_account = |user: &User| {
+            user.source == issuer
+                && user
+                    .oidc
+                    .as_ref()
+                    .is_some_and(|account| account.subject == subject)
+        };
+        self.access
+            .users
+            .iter()
+            .find(|(_, user)| is_account(user))
+            .map(|(name, _)| name)
     }
 
     /// Returns the longest lifetime of a token that this user owns.
     #[must_use]
     pub fn token_lifetime_max(&self, user: Option<&Name>) -> Duration {
-        let is_oidc_user = user.and_then(|name| self.access.users.get(name)).is_some_and(|user| user.oidc.is_some());
-        self.access.oidc_provider.as_ref().filter(|_| is_oidc_user).map_or(TOKEN_LIFETIME_MAX, |provider| provider.token_lifetime_max)
+        let is_oidc_user = user
+            .and_then(|name| self.access.users.get(name))
+            .is_some_and(|user| user.oidc.is_some());
+        self.access
+            .oidc_provider
+            .as_ref()
+            .filter(|_| is_oidc_user)
+            .map_or(TOKEN_LIFETIME_MAX, |provider| provider.token_lifetime_max)
     }
 
-    pub(super) fn set_oidc_provider(&mut self, provider: Option<Arc<OidcProvider>>) -> ChangeResult {
+    pub(super) fn set_oidc_provider(
+        &mut self,
+        provider: Option<Arc<OidcProvider>>,
+    ) -> ChangeResult {
         if provider == self.access.oidc_provider {
             return Ok(None);
         }
@@ -91,9 +114,19 @@ impl Machine {
         if provider.is_none() {
             self.access.oidc_groups.clear();
         }
-        let is_of_other_issuer = |user: &User| user.oidc.is_some() && provider.as_ref().is_none_or(|new| new.issuer != user.source);
-        let former: Vec<Name> =
-            self.access.users.iter().filter(|(_, user)| is_of_other_issuer(user)).map(|(name, _)| name.clone()).collect();
+        let is_of_other_issuer = |user: &User| {
+            user.oidc.is_some()
+                && provider
+                    .as_ref()
+                    .is_none_or(|new| new.issuer != user.source)
+        };
+        let former: Vec<Name> = self
+            .access
+            .users
+            .iter()
+            .filter(|(_, user)| is_of_other_issuer(user))
+            .map(|(name, _)| name.clone())
+            .collect();
         for name in &former {
             self.revoke_user_credentials(name, |_| true);
         }
@@ -105,18 +138,35 @@ impl Machine {
     pub(super) fn set_oidc_group(&mut self, group: String, grants: Vec<Grant>) -> ChangeResult {
         self.oidc_provider()?;
         check_text("group", &group)?;
-        let before = self.access.oidc_groups.get(&group).cloned().unwrap_or_default();
+        let before = self
+            .access
+            .oidc_groups
+            .get(&group)
+            .cloned()
+            .unwrap_or_default();
         if before.is_empty() && grants.is_empty() {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(unknown_oidc_group, group)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(unknown_oidc_group, group),
+            ));
         }
         if before == grants {
             return Ok(None);
         }
         self.check_grants(&grants, &before)?;
         if before.is_empty() {
-            check_capacity(msg!(oidc_groups), self.access.oidc_groups.len(), OIDC_GROUPS_MAX)?;
+            check_capacity(
+                msg!(oidc_groups),
+                self.access.oidc_groups.len(),
+                OIDC_GROUPS_MAX,
+            )?;
         }
-        let detail = msg!(oidc_group_changed, group, describe_grants(&before), describe_grants(&grants));
+        let detail = msg!(
+            oidc_group_changed,
+            group,
+            describe_grants(&before),
+            describe_grants(&grants)
+        );
         if grants.is_empty() {
             self.access.oidc_groups.remove(&group);
         } else {
@@ -126,22 +176,46 @@ impl Machine {
         Ok(Some(detail))
     }
 
-    /// Updates the user's groups, and starts a session if they have grants. Otherwise it succeeds without a session, because it must store
-    /// that the user has lost all permissions.
-    pub(super) fn log_in_with_oidc(&mut self, login: OidcLogin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
-        let OidcLogin { issuer, mut account, name, digest, from } = login;
+    /// Updates the user's groups, and starts a session if they have grants. Otherwise it succeeds
+    /// without a session, because it must store that the user has lost all permissions.
+    pub(super) fn log_in_with_oidc(
+        &mut self,
+        login: OidcLogin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Rejection> {
+        let OidcLogin {
+            issuer,
+            mut account,
+            name,
+            digest,
+            from,
+        } = login;
         if self.oidc_provider()?.issuer != issuer {
-            return Err(Rejection::new(ErrorCode::OidcLoginRefused, msg!(oidc_provider_changed)));
+            return Err(Rejection::new(
+                ErrorCode::OidcLoginRefused,
+                msg!(oidc_provider_changed),
+            ));
         }
         if self.has_credential(&digest) {
             return Ok(());
         }
         check_text("sub", &account.subject)?;
-        account.groups = self.access.oidc_groups.keys().filter(|group| account.groups.contains(group)).cloned().collect();
+        account.groups = self
+            .access
+            .oidc_groups
+            .keys()
+            .filter(|group| account.groups.contains(group))
+            .cloned()
+            .collect();
         let grants = self.grants_of_groups(&account.groups);
         let has_grants = !grants.is_empty();
         let name = match self.oidc_user(&issuer, &account.subject) {
-            Some(known) if self.user(known)?.disabled => return Err(Rejection::new(ErrorCode::Forbidden, msg!(user_disabled, known))),
+            Some(known) if self.user(known)?.disabled => {
+                return Err(Rejection::new(
+                    ErrorCode::Forbidden,
+                    msg!(user_disabled, known),
+                ));
+            }
             Some(known) => known.clone(),
             None if has_grants => {
                 let name = self.unused_user_name(&name)?;
@@ -153,31 +227,75 @@ impl Machine {
         let admins_before = self.count_admins();
         let before = self.access.users.get(&name).cloned();
         let detail = match &before {
-            None => Some(msg!(oidc_user_added, account.subject, issuer, describe_grants(&grants))),
-            Some(user) => (user.grants != grants).then(|| joined!(describe_grants(&user.grants), " -> ", describe_grants(&grants))),
+            None => Some(msg!(
+                oidc_user_added,
+                account.subject,
+                issuer,
+                describe_grants(&grants)
+            )),
+            Some(user) => (user.grants != grants).then(|| {
+                joined!(
+                    describe_grants(&user.grants),
+                    " -> ",
+                    describe_grants(&grants)
+                )
+            }),
         };
         let created = before.map_or(self.time, |user| user.created);
-        let user = User { grants, password: None, revision: self.applied, disabled: false, source: issuer, created, oidc: Some(account) };
+        let user = User {
+            grants,
+            password: None,
+            revision: self.applied,
+            disabled: false,
+            source: issuer,
+            created,
+            oidc: Some(account),
+        };
         self.access.users.insert(name.clone(), Arc::new(user));
         if let Some(detail) = detail {
-            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "person", target: name.as_str(), detail, reason: "" });
+            self.write_audit(AuditEvent {
+                actor: SYSTEM_ACTOR,
+                action: "person",
+                target: name.as_str(),
+                detail,
+                reason: "",
+            });
             self.drop_join_codes_if_fewer_admins(admins_before);
             effects.push(Effect::AccessChanged);
         }
-        if has_grants { self.start_session(&name, digest, &from, effects) } else { Ok(()) }
+        if has_grants {
+            self.start_session(&name, digest, &from, effects)
+        } else {
+            Ok(())
+        }
     }
 
-    /// Rejects a change that only a local user can have. A password or a grant of its own would outlast the user's account.
+    /// Rejects a change that only a local user can have. A password or a grant of its own would
+    /// outlast the user's account.
     pub(super) fn check_local_user(&self, name: &Name) -> Result<(), Rejection> {
-        if self.user(name)?.oidc.is_none() { Ok(()) } else { Err(Rejection::new(ErrorCode::BadRequest, msg!(user_is_of_provider, name))) }
+        if self.user(name)?.oidc.is_none() {
+            Ok(())
+        } else {
+            Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(user_is_of_provider, name),
+            ))
+        }
     }
 
     pub(super) fn oidc_provider(&self) -> Result<&OidcProvider, Rejection> {
-        self.access.oidc_provider.as_deref().ok_or_else(|| Rejection::new(ErrorCode::NoOidcProvider, msg!(no_oidc_provider)))
+        self.access
+            .oidc_provider
+            .as_deref()
+            .ok_or_else(|| Rejection::new(ErrorCode::NoOidcProvider, msg!(no_oidc_provider)))
     }
 
     fn grants_of_groups(&self, groups: &[String]) -> Vec<Grant> {
-        let grants: BTreeSet<&Grant> = groups.iter().filter_map(|group| self.access.oidc_groups.get(group)).flatten().collect();
+        let grants: BTreeSet<&Grant> = groups
+            .iter()
+            .filter_map(|group| self.access.oidc_groups.get(group))
+            .flatten()
+            .collect();
         grants.into_iter().cloned().collect()
     }
 
@@ -185,8 +303,16 @@ impl Machine {
         let mut users = std::mem::take(&mut self.access.users);
         for user in users.values_mut() {
             let Some(account) = &user.oidc else { continue };
-            let is_current = self.access.oidc_provider.as_ref().is_some_and(|provider| provider.issuer == user.source);
-            let grants = if is_current { self.grants_of_groups(&account.groups) } else { Vec::new() };
+            let is_current = self
+                .access
+                .oidc_provider
+                .as_ref()
+                .is_some_and(|provider| provider.issuer == user.source);
+            let grants = if is_current {
+                self.grants_of_groups(&account.groups)
+            } else {
+                Vec::new()
+            };
             if user.grants != grants {
                 Arc::make_mut(user).grants = grants;
             }
@@ -194,49 +320,113 @@ impl Machine {
         self.access.users = users;
     }
 
-    /// Returns `wanted`, or else `wanted-2`, `wanted-3` and so on. Names that differ only in case count as equal, because readers of the
-    /// audit log would confuse them.
+    /// Returns `wanted`, or else `wanted-2`, `wanted-3` and so on. Names that differ only in case
+    /// count as equal, because readers of the audit log would confuse them.
     fn unused_user_name(&self, wanted: &Name) -> Result<Name, Rejection> {
-        let taken: BTreeSet<String> =
-            self.access.users.keys().map(Name::as_str).chain([SYSTEM_ACTOR]).map(str::to_ascii_lowercase).collect();
-        let numbered = (2..=USERS_MAX).filter_map(|number| Name::new(&format!("{wanted}-{number}")).ok());
-        let unused = [wanted.clone()].into_iter().chain(numbered).find(|name| !taken.contains(&name.as_str().to_ascii_lowercase()));
+        let taken: BTreeSet<String> = self
+            .access
+            .users
+            .keys()
+            .map(Name::as_str)
+            .chain([SYSTEM_ACTOR])
+            .map(str::to_ascii_lowercase)
+            .collect();
+        let numbered =
+            (2..=USERS_MAX).filter_map(|number| Name::new(&format!("{wanted}-{number}")).ok());
+        let unused = [wanted.clone()]
+            .into_iter()
+            .chain(numbered)
+            .find(|name| !taken.contains(&name.as_str().to_ascii_lowercase()));
         unused.ok_or_else(|| Rejection::new(ErrorCode::PersonExists, msg!(user_name_taken, wanted)))
     }
 
-    /// At the limit, removes the provider's user whose last login is the oldest. It keeps users with a valid session or token. It also keeps
-    /// disabled users, who could otherwise log in as new ones.
+    /// At the limit, removes the provider's user whose last login is the oldest. It keeps users
+    /// with a valid session or token. It also keeps disabled users, who could otherwise log in as
+    /// new ones.
     fn make_room_for_oidc_user(&mut self) -> Result<(), Rejection> {
-        let Err(no_room) = check_capacity(msg!(users), self.access.users.len(), OIDC_USERS_MAX) else { return Ok(()) };
-        let active: BTreeSet<&Name> = self.valid_credentials().filter_map(|credential| credential.user.as_ref()).collect();
-        let idle = self.access.users.iter().filter(|(name, user)| user.oidc.is_some() && !user.disabled && !active.contains(name));
-        let oldest = idle.min_by_key(|(_, user)| user.revision).map(|(name, _)| name.clone()).ok_or(no_room)?;
+        let Err(no_room) = check_capacity(msg!(users), self.access.users.len(), OIDC_USERS_MAX)
+        else {
+            return Ok(());
+        };
+        let active: BTreeSet<&Name> = self
+            .valid_credentials()
+            .filter_map(|credential| credential.user.as_ref())
+            .collect();
+        let idle =
+            self.access.users.iter().filter(|(name, user)| {
+                user.oidc.is_some() && !user.disabled && !active.contains(name)
+            });
+        let oldest = idle
+            .min_by_key(|(_, user)| user.revision)
+            .map(|(name, _)| name.clone())
+            .ok_or(no_room)?;
         self.remove_user(&oldest)?;
         let detail = msg!(oidc_user_evicted);
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "person", target: oldest.as_str(), detail, reason: "" });
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "person",
+            target: oldest.as_str(),
+            detail,
+            reason: "",
+        });
         Ok(())
     }
 }
 
 /// Validates the settings, and describes them for the audit log.
 fn describe_provider(provider: &OidcProvider) -> Result<Message, Rejection> {
-    let OidcProvider { issuer, client_id, encrypted_secret, label, scopes, name_claim, groups_claim, token_lifetime_max } = provider;
+    let OidcProvider {
+        issuer,
+        client_id,
+        encrypted_secret,
+        label,
+        scopes,
+        name_claim,
+        groups_claim,
+        token_lifetime_max,
+    } = provider;
     let texts = [issuer, client_id, label, scopes, name_claim, groups_claim];
-    for (field, text) in ["issuer", "client_id", "label", "scopes", "name_claim", "groups_claim"].into_iter().zip(texts) {
+    for (field, text) in [
+        "issuer",
+        "client_id",
+        "label",
+        "scopes",
+        "name_claim",
+        "groups_claim",
+    ]
+    .into_iter()
+    .zip(texts)
+    {
         check_text(field, text)?;
     }
     if encrypted_secret.len() > super::ENCRYPTED_LEN_MAX {
-        let message = msg!(secret_too_large, "client_secret", encrypted_secret.len(), super::ENCRYPTED_LEN_MAX);
+        let message = msg!(
+            secret_too_large,
+            "client_secret",
+            encrypted_secret.len(),
+            super::ENCRYPTED_LEN_MAX
+        );
         return Err(Rejection::new(ErrorCode::TooLarge, message));
     }
     let lifetime = super::credentials::check_token_lifetime(*token_lifetime_max)?;
-    Ok(msg!(oidc_provider_set, issuer, client_id, scopes, name_claim, groups_claim, lifetime))
+    Ok(msg!(
+        oidc_provider_set,
+        issuer,
+        client_id,
+        scopes,
+        name_claim,
+        groups_claim,
+        lifetime
+    ))
 }
 
 fn check_text(field: &str, text: &str) -> Result<(), Rejection> {
     check_len(field, text, TEXT_LEN_MAX)?;
     if text.is_empty() || text.bytes().any(|byte| byte.is_ascii_control()) {
-        return Err(Rejection::new(ErrorCode::BadRequest, msg!(not_one_line, field)));
+        return Err(Rejection::new(
+            ErrorCode::BadRequest,
+            msg!(not_one_line, field),
+        ));
     }
     Ok(())
 }

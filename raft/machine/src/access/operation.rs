@@ -1,5 +1,6 @@
-//! Operations on users, tokens, secrets and the authentication setting. Every operation that changes something is audited. Users, tokens
-//! and secrets can be set up, and authentication turned on, only after the nodes authenticate each other.
+//! Operations on users, tokens, secrets and the authentication setting. Every operation that
+//! changes something is audited. Users, tokens and secrets can be set up, and authentication turned
+//! on, only after the nodes authenticate each other.
 
 use super::{Digest, OidcProvider};
 use crate::audit::{AuditEvent, TARGET_LEN_MAX};
@@ -11,8 +12,9 @@ use labkeeper_model::{ErrorCode, Message, Name, msg};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An operation on users, tokens, secrets or the authentication setting. It needs an authenticated caller even on a site without
-/// authentication. Otherwise any client could make itself an admin and remain one after authentication is turned on.
+/// An operation on users, tokens, secrets or the authentication setting. It needs an authenticated
+/// caller even on a site without authentication. Otherwise any client could make itself an admin
+/// and remain one after authentication is turned on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AccessOp {
     /// Requires authentication from all clients.
@@ -28,13 +30,15 @@ pub enum AccessOp {
     },
     /// Replaces a user's grants.
     SetGrants { name: Name, grants: Vec<Grant> },
-    /// Replaces a user's password, and ends the user's login sessions except the one that makes this request.
+    /// Replaces a user's password, and ends the user's login sessions except the one that makes
+    /// this request.
     SetPassword {
         name: Name,
         /// The password's hash, as a PHC string.
         password: String,
     },
-    /// Disables a user and permanently revokes the user's sessions and tokens, or enables the user to log in again.
+    /// Disables a user and permanently revokes the user's sessions and tokens, or enables the user
+    /// to log in again.
     SetDisabled { name: Name, disabled: bool },
     /// Removes a user, and revokes the user's sessions and tokens.
     RemoveUser { name: Name },
@@ -60,7 +64,8 @@ pub enum AccessOp {
     },
     /// Removes a secret.
     RemoveSecret { name: Name },
-    /// Sets or removes the OpenID Connect provider. Revokes the sessions and tokens of the users of any other issuer.
+    /// Sets or removes the OpenID Connect provider. Revokes the sessions and tokens of the users of
+    /// any other issuer.
     SetOidcProvider { provider: Option<Arc<OidcProvider>> },
     /// Replaces the grants of one of the provider's groups. An empty list removes the group.
     SetOidcGroup { group: String, grants: Vec<Grant> },
@@ -77,9 +82,17 @@ impl AccessOp {
             Self::AddUser { name, .. } => ("person", name.to_string(), "add"),
             Self::SetGrants { name, .. } => ("person", name.to_string(), "grant"),
             Self::SetPassword { name, .. } => ("person", name.to_string(), "set the password"),
-            Self::SetDisabled { name, disabled } => ("person", name.to_string(), if *disabled { "disable" } else { "enable" }),
+            Self::SetDisabled { name, disabled } => (
+                "person",
+                name.to_string(),
+                if *disabled { "disable" } else { "enable" },
+            ),
             Self::RemoveUser { name } => ("person", name.to_string(), "remove"),
-            Self::CreateToken { digest, .. } => ("token", CredentialId::from_digest(digest).to_string(), "make"),
+            Self::CreateToken { digest, .. } => (
+                "token",
+                CredentialId::from_digest(digest).to_string(),
+                "make",
+            ),
             Self::Revoke { id } => ("token", id.to_string(), "revoke"),
             Self::SetSecret { name, .. } => ("secret", name.to_string(), "set"),
             Self::RemoveSecret { name } => ("secret", name.to_string(), "remove"),
@@ -90,11 +103,17 @@ impl AccessOp {
     }
 }
 
-/// The result of an access operation: a description of the change, or `None` if the state was already as requested.
+/// The result of an access operation: a description of the change, or `None` if the state was
+/// already as requested.
 pub(super) type ChangeResult = Result<Option<Message>, Rejection>;
 
 impl Machine {
-    pub(crate) fn access_op(&mut self, op: AccessOp, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn access_op(
+        &mut self,
+        op: AccessOp,
+        origin: &RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         let RequestOrigin { actor, reason, .. } = origin;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         let needs_secured_site = matches!(
@@ -106,22 +125,46 @@ impl Machine {
                 | AccessOp::SetOidcProvider { .. }
         );
         if needs_secured_site && !self.keys().is_secured() {
-            return Err(Rejection::new(ErrorCode::NotSecured, msg!(secure_site_first)));
+            return Err(Rejection::new(
+                ErrorCode::NotSecured,
+                msg!(secure_site_first),
+            ));
         }
         let (action, target, _) = op.audit_fields();
-        let caller_credential = self.audit_identity.as_ref().and_then(|identity| identity.credential);
+        let caller_credential = self
+            .audit_identity
+            .as_ref()
+            .and_then(|identity| identity.credential);
         let is_logout = matches!(op, AccessOp::Revoke { id } if Some(id) == caller_credential);
-        let admins_before = (!is_logout && !self.keys.invites.is_empty()).then(|| self.count_admins());
+        let admins_before =
+            (!is_logout && !self.keys.invites.is_empty()).then(|| self.count_admins());
         let change = match op {
-            AccessOp::DisableAuth if reason.trim().is_empty() => Err(Rejection::new(ErrorCode::ReasonNeeded, msg!(opening_needs_reason))),
-            AccessOp::DisableAuth => Ok(std::mem::replace(&mut self.access.auth_required, false).then(|| msg!(site_opened))),
-            AccessOp::EnableAuth => Ok((!std::mem::replace(&mut self.access.auth_required, true)).then(|| msg!(site_closed))),
-            AccessOp::AddUser { name, grants, password } => self.add_user(name, grants, password),
+            AccessOp::DisableAuth if reason.trim().is_empty() => Err(Rejection::new(
+                ErrorCode::ReasonNeeded,
+                msg!(opening_needs_reason),
+            )),
+            AccessOp::DisableAuth => {
+                Ok(std::mem::replace(&mut self.access.auth_required, false)
+                    .then(|| msg!(site_opened)))
+            }
+            AccessOp::EnableAuth => Ok((!std::mem::replace(&mut self.access.auth_required, true))
+                .then(|| msg!(site_closed))),
+            AccessOp::AddUser {
+                name,
+                grants,
+                password,
+            } => self.add_user(name, grants, password),
             AccessOp::SetGrants { name, grants } => self.set_grants(&name, grants),
             AccessOp::SetPassword { name, password } => self.set_password(&name, password),
             AccessOp::SetDisabled { name, disabled } => self.set_disabled(&name, disabled),
             AccessOp::RemoveUser { name } => self.remove_user(&name),
-            AccessOp::CreateToken { digest, label, user, grants, lifetime } => self.create_token(digest, label, user, grants, lifetime),
+            AccessOp::CreateToken {
+                digest,
+                label,
+                user,
+                grants,
+                lifetime,
+            } => self.create_token(digest, label, user, grants, lifetime),
             AccessOp::Revoke { id } => self.revoke_credential(id),
             AccessOp::SetSecret { name, encrypted } => self.set_secret(name, encrypted, actor),
             AccessOp::RemoveSecret { name } => self.remove_secret(&name),
@@ -130,7 +173,13 @@ impl Machine {
             AccessOp::ApproveLogin { code } => self.approve_login(code),
         };
         if let Some(detail) = change? {
-            self.write_audit(AuditEvent { actor, action, target: &target, detail, reason });
+            self.write_audit(AuditEvent {
+                actor,
+                action,
+                target: &target,
+                detail,
+                reason,
+            });
             if let Some(before) = admins_before {
                 self.drop_join_codes_if_fewer_admins(before);
             }
@@ -141,8 +190,8 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// A join code does not record who created it, and it gives access to all keys. So the unused codes are dropped whenever an admin or an
-    /// admin credential goes away.
+    /// A join code does not record who created it, and it gives access to all keys. So the unused
+    /// codes are dropped whenever an admin or an admin credential goes away.
     pub(super) fn drop_join_codes_if_fewer_admins(&mut self, admins_before: usize) {
         if self.count_admins() < admins_before {
             self.keys.invites.retain(|invite| invite.used_by.is_some());
@@ -150,11 +199,22 @@ impl Machine {
     }
 
     /// Writes an audit entry for a permitted call that does not go through the log.
-    pub(crate) fn audit_permit(&mut self, call: String, target: String, origin: &RequestOrigin) -> Result<Reply, Rejection> {
+    pub(crate) fn audit_permit(
+        &mut self,
+        call: String,
+        target: String,
+        origin: &RequestOrigin,
+    ) -> Result<Reply, Rejection> {
         let RequestOrigin { actor, reason, .. } = origin;
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
-        self.write_audit(AuditEvent { actor, action: "permit", target: &truncate(target, TARGET_LEN_MAX), detail: call.into(), reason });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "permit",
+            target: &truncate(target, TARGET_LEN_MAX),
+            detail: call.into(),
+            reason,
+        });
         Ok(Reply::Done)
     }
 }

@@ -1,5 +1,5 @@
-//! Rate-limits the audit entries for refused requests: a few entries a minute, and a count of the rest. A flood of bad requests therefore
-//! cannot push the other entries out of the audit log.
+//! Rate-limits the audit entries for refused requests: a few entries a minute, and a count of the
+//! rest. A flood of bad requests therefore cannot push the other entries out of the audit log.
 
 use crate::Machine;
 use crate::audit::{AuditEvent, AuditIdentity, SYSTEM_ACTOR, TARGET_LEN_MAX};
@@ -8,8 +8,9 @@ use labkeeper_model::{ErrorCode, Timestamp, msg};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
-/// The number of refusals per minute that get their own audit entry. With the summary of the remaining refusals, that makes 6 entries a
-/// minute, so filling the 10,000 entries of the audit log takes 27 hours.
+/// The number of refusals per minute that get their own audit entry. With the summary of the
+/// remaining refusals, that makes 6 entries a minute, so filling the 10,000 entries of the audit
+/// log takes 27 hours.
 const WRITTEN_MAX: u32 = 5;
 
 /// A request that was refused, once or several times.
@@ -28,7 +29,8 @@ pub struct RefusedRequest {
     pub count: u64,
 }
 
-/// Counts the refusals of the whole site in a one-minute window, which starts with the first refusal.
+/// Counts the refusals of the whole site in a one-minute window, which starts with the first
+/// refusal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RefusalWindow {
     /// The start of the window.
@@ -47,7 +49,11 @@ impl RefusalWindow {
 
     /// Resets the window if its minute is over, and returns the number of refusals that it omitted.
     fn close(&mut self, now: Timestamp) -> u64 {
-        if now >= self.since.saturating_add(MINUTE) { std::mem::take(self).omitted } else { 0 }
+        if now >= self.since.saturating_add(MINUTE) {
+            std::mem::take(self).omitted
+        } else {
+            0
+        }
     }
 
     /// Counts refusals, and returns whether they get their own audit entry.
@@ -65,28 +71,67 @@ impl RefusalWindow {
 }
 
 impl Machine {
-    pub(crate) fn count_refusal(&mut self, RefusedRequest { actor, auth_method, from, call, code, count }: &RefusedRequest) {
+    pub(crate) fn count_refusal(
+        &mut self,
+        RefusedRequest {
+            actor,
+            auth_method,
+            from,
+            call,
+            code,
+            count,
+        }: &RefusedRequest,
+    ) {
         self.summarize_refusals();
-        let window =
-            if auth_method.is_empty() { &mut self.access.unauthenticated_refusals } else { &mut self.access.authenticated_refusals };
+        let window = if auth_method.is_empty() {
+            &mut self.access.unauthenticated_refusals
+        } else {
+            &mut self.access.authenticated_refusals
+        };
         if window.admit(*count, self.time) {
             let identity = AuditIdentity::new(actor, auth_method, from);
             let actor = identity.actor.clone();
             let target = truncate(call.clone(), TARGET_LEN_MAX);
-            let detail = if *count > 1 { msg!(refused_repeatedly, code.name(), count) } else { code.name().into() };
-            let event = AuditEvent { actor: &actor, action: "refusal", target: &target, detail, reason: "" };
+            let detail = if *count > 1 {
+                msg!(refused_repeatedly, code.name(), count)
+            } else {
+                code.name().into()
+            };
+            let event = AuditEvent {
+                actor: &actor,
+                action: "refusal",
+                target: &target,
+                detail,
+                reason: "",
+            };
             self.with_audit_identity(identity, |machine| machine.audit_refusal(event, *code));
         }
     }
 
     pub(super) fn summarize_refusals(&mut self) {
-        let unauthenticated =
-            (self.access.unauthenticated_refusals.close(self.time), msg!(unauthenticated_clients), ErrorCode::ProofNeeded);
-        let authenticated = (self.access.authenticated_refusals.close(self.time), msg!(authenticated_clients), ErrorCode::Forbidden);
+        let unauthenticated = (
+            self.access.unauthenticated_refusals.close(self.time),
+            msg!(unauthenticated_clients),
+            ErrorCode::ProofNeeded,
+        );
+        let authenticated = (
+            self.access.authenticated_refusals.close(self.time),
+            msg!(authenticated_clients),
+            ErrorCode::Forbidden,
+        );
         for (omitted, clients, code) in [unauthenticated, authenticated] {
             if omitted > 0 {
                 let detail = msg!(further_refusals, clients, omitted);
-                self.audit_refusal(AuditEvent { actor: SYSTEM_ACTOR, action: "refusal", target: "site", detail, reason: "" }, code);
+                self.audit_refusal(
+                    AuditEvent {
+                        actor: SYSTEM_ACTOR,
+                        action: "refusal",
+                        target: "site",
+                        detail,
+                        reason: "",
+                    },
+                    code,
+                );
             }
         }
     }

@@ -8,9 +8,11 @@ use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, Name, Timestamp, msg};
 use std::sync::Arc;
 
-/// Maximum number of secrets. It allows a few for each route, sink and broker. Together they take at most 2 MB.
+/// Maximum number of secrets. It allows a few for each route, sink and broker. Together they take
+/// at most 2 MB.
 pub const SECRETS_MAX: usize = 256;
-/// Maximum length of an encrypted secret, in bytes. It matches the longest URLs that web servers accept.
+/// Maximum length of an encrypted secret, in bytes. It matches the longest URLs that web servers
+/// accept.
 pub const ENCRYPTED_LEN_MAX: usize = 8_192;
 
 /// A password or a URL that only the nodes can decrypt.
@@ -25,27 +27,62 @@ pub struct Secret {
 }
 
 impl Machine {
-    pub(super) fn set_secret(&mut self, name: Name, encrypted: Vec<u8>, actor: &str) -> ChangeResult {
+    pub(super) fn set_secret(
+        &mut self,
+        name: Name,
+        encrypted: Vec<u8>,
+        actor: &str,
+    ) -> ChangeResult {
         if encrypted.len() > ENCRYPTED_LEN_MAX {
-            return Err(Rejection::new(ErrorCode::TooLarge, msg!(secret_too_large, name, encrypted.len(), ENCRYPTED_LEN_MAX)));
+            return Err(Rejection::new(
+                ErrorCode::TooLarge,
+                msg!(secret_too_large, name, encrypted.len(), ENCRYPTED_LEN_MAX),
+            ));
         }
-        check_capacity(msg!(secrets), self.access.secrets.keys().filter(|other| **other != name).count(), SECRETS_MAX)?;
-        let previous = self.access.secrets.insert(name, Arc::new(Secret { encrypted, by: actor.to_owned(), set_at: self.time }));
-        Ok(Some(if previous.is_some() { msg!(secret_replaced) } else { msg!(secret_set) }))
+        check_capacity(
+            msg!(secrets),
+            self.access
+                .secrets
+                .keys()
+                .filter(|other| **other != name)
+                .count(),
+            SECRETS_MAX,
+        )?;
+        let previous = self.access.secrets.insert(
+            name,
+            Arc::new(Secret {
+                encrypted,
+                by: actor.to_owned(),
+                set_at: self.time,
+            }),
+        );
+        Ok(Some(if previous.is_some() {
+            msg!(secret_replaced)
+        } else {
+            msg!(secret_set)
+        }))
     }
 
     pub(super) fn remove_secret(&mut self, name: &Name) -> ChangeResult {
         if self.site.secrets().any(|named| named == name) {
-            return Err(Rejection::new(ErrorCode::SecretInUse, msg!(secret_in_use, self.site_version, name)));
+            return Err(Rejection::new(
+                ErrorCode::SecretInUse,
+                msg!(secret_in_use, self.site_version, name),
+            ));
         }
-        self.access.secrets.remove(name).ok_or_else(|| unknown_secret(name))?;
+        self.access
+            .secrets
+            .remove(name)
+            .ok_or_else(|| unknown_secret(name))?;
         Ok(Some(msg!(secret_removed)))
     }
 
-    /// Rejects a configuration that refers to a secret that is not set. Otherwise the mistake would show only when a notification has to be
-    /// sent.
+    /// Rejects a configuration that refers to a secret that is not set. Otherwise the mistake would
+    /// show only when a notification has to be sent.
     pub(crate) fn check_secrets(&self, site: &SiteSpec) -> Result<(), Rejection> {
-        site.secrets().find(|name| !self.access.secrets.contains_key(*name)).map_or(Ok(()), |name| Err(unknown_secret(name)))
+        site.secrets()
+            .find(|name| !self.access.secrets.contains_key(*name))
+            .map_or(Ok(()), |name| Err(unknown_secret(name)))
     }
 }
 

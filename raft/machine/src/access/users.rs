@@ -22,12 +22,14 @@ pub struct User {
     pub grants: Vec<Grant>,
     /// The password's hash, as a PHC string.
     pub password: Option<String>,
-    /// The index of the log entry that set the password. No later password has the same revision, not even that of a new user with the same
-    /// name. For a user of the OpenID Connect provider, it is the index of the last login.
+    /// The index of the log entry that set the password. No later password has the same revision,
+    /// not even that of a new user with the same name. For a user of the OpenID Connect provider,
+    /// it is the index of the last login.
     pub revision: u64,
     /// A disabled user cannot log in.
     pub disabled: bool,
-    /// The identity provider: `local` means the site itself. Any other value is the issuer of an OpenID Connect provider.
+    /// The identity provider: `local` means the site itself. Any other value is the issuer of an
+    /// OpenID Connect provider.
     pub source: String,
     pub created: Timestamp,
     /// `None` for a local user.
@@ -37,21 +39,44 @@ pub struct User {
 impl User {
     /// Returns how the user logs in, as the audit log shows it.
     pub(super) const fn login_method(&self) -> &'static str {
-        if self.oidc.is_some() { "oidc" } else { "password" }
+        if self.oidc.is_some() {
+            "oidc"
+        } else {
+            "password"
+        }
     }
 }
 
 impl Machine {
-    pub(super) fn add_user(&mut self, name: Name, grants: Vec<Grant>, password: Option<String>) -> ChangeResult {
+    pub(super) fn add_user(
+        &mut self,
+        name: Name,
+        grants: Vec<Grant>,
+        password: Option<String>,
+    ) -> ChangeResult {
         if self.access.users.contains_key(&name) || name.as_str() == SYSTEM_ACTOR {
-            return Err(Rejection::new(ErrorCode::PersonExists, msg!(user_name_taken, name)));
+            return Err(Rejection::new(
+                ErrorCode::PersonExists,
+                msg!(user_name_taken, name),
+            ));
         }
         check_capacity(msg!(users), self.access.users.len(), USERS_MAX)?;
-        check_len("the password's hash", password.as_deref().unwrap_or(""), HASH_LEN_MAX)?;
+        check_len(
+            "the password's hash",
+            password.as_deref().unwrap_or(""),
+            HASH_LEN_MAX,
+        )?;
         self.check_grants(&grants, &[])?;
         let detail = msg!(user_added, describe_grants(&grants));
-        let user =
-            User { grants, password, revision: self.applied, disabled: false, source: "local".to_owned(), created: self.time, oidc: None };
+        let user = User {
+            grants,
+            password,
+            revision: self.applied,
+            disabled: false,
+            source: "local".to_owned(),
+            created: self.time,
+            oidc: None,
+        };
         self.access.users.insert(name, Arc::new(user));
         Ok(Some(detail))
     }
@@ -61,50 +86,98 @@ impl Machine {
         self.check_grants(&grants, &self.user(name)?.grants)?;
         let user = self.user_mut(name)?;
         let before = std::mem::replace(&mut user.grants, grants);
-        Ok((before != user.grants).then(|| joined!(describe_grants(&before), " -> ", describe_grants(&user.grants))))
+        Ok((before != user.grants).then(|| {
+            joined!(
+                describe_grants(&before),
+                " -> ",
+                describe_grants(&user.grants)
+            )
+        }))
     }
 
     pub(super) fn set_password(&mut self, name: &Name, password: String) -> ChangeResult {
         self.check_local_user(name)?;
         check_len("the password's hash", &password, HASH_LEN_MAX)?;
         let revision = self.applied;
-        let caller_credential = self.audit_identity.as_ref().and_then(|identity| identity.credential);
+        let caller_credential = self
+            .audit_identity
+            .as_ref()
+            .and_then(|identity| identity.credential);
         let user = self.user_mut(name)?;
         (user.password, user.revision) = (Some(password), revision);
-        let ended = self.revoke_user_credentials(name, |credential| credential.is_session() && Some(credential.id()) != caller_credential);
+        let ended = self.revoke_user_credentials(name, |credential| {
+            credential.is_session() && Some(credential.id()) != caller_credential
+        });
         Ok(Some(msg!(password_changed, ended)))
     }
 
     pub(super) fn set_disabled(&mut self, name: &Name, disabled: bool) -> ChangeResult {
-        Ok(match (std::mem::replace(&mut self.user_mut(name)?.disabled, disabled), disabled) {
-            (false, true) => Some(msg!(user_was_disabled, self.revoke_user_credentials(name, |_| true))),
-            (true, false) => Some(msg!(user_enabled)),
-            _ => None,
-        })
+        Ok(
+            match (
+                std::mem::replace(&mut self.user_mut(name)?.disabled, disabled),
+                disabled,
+            ) {
+                (false, true) => Some(msg!(
+                    user_was_disabled,
+                    self.revoke_user_credentials(name, |_| true)
+                )),
+                (true, false) => Some(msg!(user_enabled)),
+                _ => None,
+            },
+        )
     }
 
     pub(super) fn remove_user(&mut self, name: &Name) -> ChangeResult {
-        self.access.users.remove(name).ok_or_else(|| unknown_user(name))?;
-        Ok(Some(msg!(user_removed, self.revoke_user_credentials(name, |_| true))))
+        self.access
+            .users
+            .remove(name)
+            .ok_or_else(|| unknown_user(name))?;
+        Ok(Some(msg!(
+            user_removed,
+            self.revoke_user_credentials(name, |_| true)
+        )))
     }
 
-    /// Checks the number of grants, and rejects a new grant on a scope that is not configured. Such a grant is a typo and would allow
-    /// nothing.
-    pub(super) fn check_grants(&self, grants: &[Grant], existing: &[Grant]) -> Result<(), Rejection> {
+    /// Checks the number of grants, and rejects a new grant on a scope that is not configured. Such
+    /// a grant is a typo and would allow nothing.
+    pub(super) fn check_grants(
+        &self,
+        grants: &[Grant],
+        existing: &[Grant],
+    ) -> Result<(), Rejection> {
         if grants.len() > GRANTS_MAX {
-            return Err(Rejection::new(ErrorCode::BadGrant, msg!(too_many_grants, grants.len(), GRANTS_MAX)));
+            return Err(Rejection::new(
+                ErrorCode::BadGrant,
+                msg!(too_many_grants, grants.len(), GRANTS_MAX),
+            ));
         }
-        let unknown_scope =
-            grants.iter().filter(|grant| !existing.contains(grant)).filter_map(Grant::scope).find(|scope| !scope.is_configured(&self.site));
-        unknown_scope.map_or(Ok(()), |scope| Err(Rejection::new(ErrorCode::BadGrant, msg!(unknown_grant_scope, scope))))
+        let unknown_scope = grants
+            .iter()
+            .filter(|grant| !existing.contains(grant))
+            .filter_map(Grant::scope)
+            .find(|scope| !scope.is_configured(&self.site));
+        unknown_scope.map_or(Ok(()), |scope| {
+            Err(Rejection::new(
+                ErrorCode::BadGrant,
+                msg!(unknown_grant_scope, scope),
+            ))
+        })
     }
 
     pub(super) fn user(&self, name: &Name) -> Result<&User, Rejection> {
-        self.access.users.get(name).map(Arc::as_ref).ok_or_else(|| unknown_user(name))
+        self.access
+            .users
+            .get(name)
+            .map(Arc::as_ref)
+            .ok_or_else(|| unknown_user(name))
     }
 
     fn user_mut(&mut self, name: &Name) -> Result<&mut User, Rejection> {
-        self.access.users.get_mut(name).map(Arc::make_mut).ok_or_else(|| unknown_user(name))
+        self.access
+            .users
+            .get_mut(name)
+            .map(Arc::make_mut)
+            .ok_or_else(|| unknown_user(name))
     }
 }
 
@@ -113,5 +186,9 @@ fn unknown_user(name: &Name) -> Rejection {
 }
 
 pub(super) fn describe_grants(grants: &[Grant]) -> Message {
-    if grants.is_empty() { msg!(no_permissions) } else { Message::join(grants.iter().map(Grant::to_message), ", ") }
+    if grants.is_empty() {
+        msg!(no_permissions)
+    } else {
+        Message::join(grants.iter().map(Grant::to_message), ", ")
+    }
 }

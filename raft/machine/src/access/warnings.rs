@@ -13,8 +13,8 @@ use labkeeper_model::{AlarmId, Message, NodeId, Timestamp, msg};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long before its expiry a token raises an alarm. The period covers a vacation. The warning is needed because experiments run at
-/// night, when no user is there to create a new token.
+/// How long before its expiry a token raises an alarm. The period covers a vacation. The warning is
+/// needed because experiments run at night, when no user is there to create a new token.
 const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);
 const TOKEN_EXPIRY_PREFIX: &str = "system/token-ends/";
 
@@ -25,7 +25,12 @@ impl Machine {
         !self.requires_auth() && !self.access.exposed_nodes.is_empty()
     }
 
-    pub(super) fn set_node_exposed(&mut self, node: NodeId, beyond_loopback: bool, effects: &mut Vec<Effect>) {
+    pub(super) fn set_node_exposed(
+        &mut self,
+        node: NodeId,
+        beyond_loopback: bool,
+        effects: &mut Vec<Effect>,
+    ) {
         if beyond_loopback {
             self.access.exposed_nodes.insert(node);
         } else {
@@ -35,7 +40,9 @@ impl Machine {
     }
 
     pub(crate) fn update_exposure_alarm(&mut self, effects: &mut Vec<Effect>) {
-        self.access.exposed_nodes.retain(|node| self.nodes.contains_key(node));
+        self.access
+            .exposed_nodes
+            .retain(|node| self.nodes.contains_key(node));
         if let Some(alarm) = AlarmId::parse("system/open/site") {
             let text = msg!(site_is_open);
             self.set_internal_alarm(&alarm, self.is_exposed(), Priority::Low, text, effects);
@@ -44,12 +51,30 @@ impl Machine {
 
     pub(crate) fn update_token_alarms(&mut self, effects: &mut Vec<Effect>) {
         let now = self.time;
-        let tokens_with_warning = || self.valid_credentials().filter_map(|token| Some((token, warning_starts_at(token)?)));
-        let next = tokens_with_warning().map(|(token, warn_at)| if now < warn_at { warn_at } else { token.expires }).min();
-        let expiring: BTreeMap<_, _> =
-            tokens_with_warning().filter(|(_, warn_at)| *warn_at <= now).filter_map(|(token, _)| expiry_alarm(token)).collect();
+        let tokens_with_warning = || {
+            self.valid_credentials()
+                .filter_map(|token| Some((token, warning_starts_at(token)?)))
+        };
+        let next = tokens_with_warning()
+            .map(|(token, warn_at)| {
+                if now < warn_at {
+                    warn_at
+                } else {
+                    token.expires
+                }
+            })
+            .min();
+        let expiring: BTreeMap<_, _> = tokens_with_warning()
+            .filter(|(_, warn_at)| *warn_at <= now)
+            .filter_map(|(token, _)| expiry_alarm(token))
+            .collect();
         self.access.next_token_warning = next;
-        for alarm in self.alarms.ids_with_prefix(TOKEN_EXPIRY_PREFIX).iter().filter(|alarm| !expiring.contains_key(*alarm)) {
+        for alarm in self
+            .alarms
+            .ids_with_prefix(TOKEN_EXPIRY_PREFIX)
+            .iter()
+            .filter(|alarm| !expiring.contains_key(*alarm))
+        {
             self.set_internal_alarm(alarm, false, Priority::Low, "", effects);
         }
         for (alarm, text) in expiring {
@@ -59,11 +84,21 @@ impl Machine {
 }
 
 fn warning_starts_at(token: &Credential) -> Option<Timestamp> {
-    let until_warning = token.expires.saturating_since(token.created).saturating_sub(EXPIRY_WARNING);
+    let until_warning = token
+        .expires
+        .saturating_since(token.created)
+        .saturating_sub(EXPIRY_WARNING);
     (!until_warning.is_zero()).then(|| token.created.saturating_add(until_warning))
 }
 
 fn expiry_alarm(token: &Credential) -> Option<(AlarmId, Message)> {
-    let text = msg!(token_expires_soon, token.describe(), EXPIRY_WARNING.as_secs() / 86_400);
-    Some((AlarmId::parse(&format!("{TOKEN_EXPIRY_PREFIX}{}", token.id()))?, text))
+    let text = msg!(
+        token_expires_soon,
+        token.describe(),
+        EXPIRY_WARNING.as_secs() / 86_400
+    );
+    Some((
+        AlarmId::parse(&format!("{TOKEN_EXPIRY_PREFIX}{}", token.id()))?,
+        text,
+    ))
 }

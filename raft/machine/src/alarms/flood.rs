@@ -1,10 +1,12 @@
-//! Detects alarm floods: more alarms than an operator can handle. During a flood, the first alarm matters most.
+//! Detects alarm floods: more alarms than an operator can handle. During a flood, the first alarm
+//! matters most.
 //!
 //! ```text
 //!   more than 10 announced within 10 minutes --> flood --> fewer than 5 within the last 10 minutes --> over
 //! ```
-//! Floods are detected per area, which is usually a segment, because one operator is responsible for one area. The journal omits nothing
-//! during a flood. (The numbers come from EEMUA 191 and Inductive Automation.)
+//! Floods are detected per area, which is usually a segment, because one operator is responsible
+//! for one area. The journal omits nothing during a flood. (The numbers come from EEMUA 191 and
+//! Inductive Automation.)
 
 use labkeeper_model::{AlarmId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
@@ -16,7 +18,8 @@ const WINDOW: Duration = Duration::from_secs(600);
 const BEGINS_AT: usize = 11;
 /// A flood ends when fewer than this many alarms are within the window.
 const ENDS_BELOW: usize = 5;
-/// Maximum number of stored past floods. It is enough for a month with many floods. A flood takes about 400 bytes.
+/// Maximum number of stored past floods. It is enough for a month with many floods. A flood takes
+/// about 400 bytes.
 pub const FLOODS_MAX: usize = 100;
 
 /// A period in which an area had more alarms than an operator can handle.
@@ -56,7 +59,8 @@ impl Floods {
     pub(super) fn count(&mut self, id: &AlarmId, now: Timestamp) {
         let name = id.area().to_owned();
         let area = self.areas.entry(name.clone()).or_default();
-        area.recent.retain(|(at, _)| now.saturating_since(*at) < WINDOW);
+        area.recent
+            .retain(|(at, _)| now.saturating_since(*at) < WINDOW);
         area.recent.push_back((now, id.clone()));
         if area.recent.len() > BEGINS_AT {
             area.recent.pop_front();
@@ -67,7 +71,13 @@ impl Floods {
             None => {
                 let first = area.recent.front().map(|(at, first)| (*at, first.clone()));
                 let (began, first_out) = first.unwrap_or((now, id.clone()));
-                area.flood = Some(Flood { area: name, began, ended: None, first_out, alarms: BEGINS_AT as u64 });
+                area.flood = Some(Flood {
+                    area: name,
+                    began,
+                    ended: None,
+                    first_out,
+                    alarms: BEGINS_AT as u64,
+                });
             }
         }
     }
@@ -77,14 +87,18 @@ impl Floods {
             if area.ends_at().is_some_and(|at| at <= now)
                 && let Some(flood) = area.flood.take()
             {
-                self.past.push_back(Flood { ended: Some(now), ..flood });
+                self.past.push_back(Flood {
+                    ended: Some(now),
+                    ..flood
+                });
             }
         }
         while self.past.len() > FLOODS_MAX {
             self.past.pop_front();
         }
         self.areas.retain(|_, area| {
-            area.recent.retain(|(at, _)| now.saturating_since(*at) < WINDOW);
+            area.recent
+                .retain(|(at, _)| now.saturating_since(*at) < WINDOW);
             area.flood.is_some() || !area.recent.is_empty()
         });
     }
@@ -95,10 +109,15 @@ impl Floods {
 }
 
 impl FloodArea {
-    /// Returns when the flood ends if no more alarms are announced: when the fifth-newest alarm leaves the window.
+    /// Returns when the flood ends if no more alarms are announced: when the fifth-newest alarm
+    /// leaves the window.
     fn ends_at(&self) -> Option<Timestamp> {
         self.flood.as_ref()?;
-        let fifth_newest = self.recent.len().checked_sub(ENDS_BELOW).and_then(|at| self.recent.get(at));
+        let fifth_newest = self
+            .recent
+            .len()
+            .checked_sub(ENDS_BELOW)
+            .and_then(|at| self.recent.get(at));
         // With fewer than five alarms, the flood is already over.
         Some(fifth_newest.map_or(Timestamp(i64::MIN), |(at, _)| at.saturating_add(WINDOW)))
     }
@@ -120,22 +139,35 @@ mod tests {
     fn eleventh_alarm_in_ten_minutes_starts_a_flood_with_first_out() {
         let mut floods = Floods::default();
         (0..10).for_each(|n| floods.count(&id(n), at(n as i64)));
-        assert_eq!((floods.areas["cryo"].flood.clone(), floods.next_end()), (None, None));
+        assert_eq!(
+            (floods.areas["cryo"].flood.clone(), floods.next_end()),
+            (None, None)
+        );
         floods.count(&id(10), at(10));
         let flood = floods.areas["cryo"].flood.clone().expect("a flood");
-        assert_eq!((flood.first_out, flood.began, flood.alarms), (id(0), at(0), 11));
+        assert_eq!(
+            (flood.first_out, flood.began, flood.alarms),
+            (id(0), at(0), 11)
+        );
     }
 
     #[test]
     fn flood_ends_when_fewer_than_five_alarms_are_in_the_window() {
         let mut floods = Floods::default();
         (0..12).for_each(|n| floods.count(&id(n), at(n as i64)));
-        assert_eq!(floods.next_end(), Some(at(607)), "the fifth-newest alarm was at 7 s");
+        assert_eq!(
+            floods.next_end(),
+            Some(at(607)),
+            "the fifth-newest alarm was at 7 s"
+        );
         floods.end_by(at(606));
         assert!(floods.areas["cryo"].flood.is_some());
         floods.end_by(at(607));
         assert_eq!(floods.next_end(), None);
-        assert_eq!(floods.past.back().map(|flood| (flood.ended, flood.alarms)), Some((Some(at(607)), 12)));
+        assert_eq!(
+            floods.past.back().map(|flood| (flood.ended, flood.alarms)),
+            Some((Some(at(607)), 12))
+        );
     }
 
     #[test]

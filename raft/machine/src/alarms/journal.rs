@@ -1,4 +1,5 @@
-//! The alarm journal: every change of every alarm, in log order. It is numbered without gaps, and bounded.
+//! The alarm journal: every change of every alarm, in log order. It is numbered without gaps, and
+//! bounded.
 
 use labkeeper_alarm::{State, Transition};
 use labkeeper_model::site::Priority;
@@ -6,9 +7,11 @@ use labkeeper_model::{AlarmId, LogIndex, Message, Timestamp, Value};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Maximum number of journal entries; the oldest are dropped first. One operator can handle 150 alarms a day. With three rows per alarm,
-/// the journal then covers three weeks. A flood of 3,000 alarms also fits. An entry typically takes about 300 bytes, and at most 1.2 KB
-/// (259 bytes for the alarm id, 128 for the actor, 500 for the text, plus a value). A full journal therefore takes 3 MB, and at most 12 MB.
+/// Maximum number of journal entries; the oldest are dropped first. One operator can handle 150
+/// alarms a day. With three rows per alarm, the journal then covers three weeks. A flood of 3,000
+/// alarms also fits. An entry typically takes about 300 bytes, and at most 1.2 KB (259 bytes for
+/// the alarm id, 128 for the actor, 500 for the text, plus a value). A full journal therefore takes
+/// 3 MB, and at most 12 MB.
 pub const JOURNAL_MAX: usize = 10_000;
 
 /// One change of one alarm.
@@ -52,7 +55,8 @@ impl Journal {
     }
 
     pub(super) fn next_number(&self) -> u64 {
-        // The number saturates after 2^64 entries, which takes half a million years at one per microsecond.
+        // The number saturates after 2^64 entries, which takes half a million years at one per
+        // microsecond.
         self.last.saturating_add(1)
     }
 
@@ -64,12 +68,18 @@ impl Journal {
         }
     }
 
-    /// Restores the journal from a dump. If the numbers have gaps, only the entries after the last gap are kept.
+    /// Restores the journal from a dump. If the numbers have gaps, only the entries after the last
+    /// gap are kept.
     pub(super) fn restore(entries: Vec<Arc<JournalEntry>>, next: u64) -> Self {
-        let gapless_from = (1..entries.len()).rev().find(|i| entries[*i].number != entries[i - 1].number.saturating_add(1)).unwrap_or(0);
+        let gapless_from = (1..entries.len())
+            .rev()
+            .find(|i| entries[*i].number != entries[i - 1].number.saturating_add(1))
+            .unwrap_or(0);
         let from = gapless_from.max(entries.len().saturating_sub(JOURNAL_MAX));
         let entries: VecDeque<_> = entries.into_iter().skip(from).collect();
-        let last = entries.back().map_or(next.saturating_sub(1), |entry| entry.number);
+        let last = entries
+            .back()
+            .map_or(next.saturating_sub(1), |entry| entry.number);
         Self { entries, last }
     }
 }

@@ -1,7 +1,9 @@
-//! Records the safe values that a node wrote because of `on_lease_loss = "safe"`, from feature level 4 on.
+//! Records the safe values that a node wrote because of `on_lease_loss = "safe"`, from feature
+//! level 4 on.
 //!
-//! The node can report them only after it reaches the leader again. It may own nothing by then, so the report has no epoch. If the node
-//! never returns, its successor's first readings raise the alarm. The alarm stays active until it is acknowledged.
+//! The node can report them only after it reaches the leader again. It may own nothing by then, so
+//! the report has no epoch. If the node never returns, its successor's first readings raise the
+//! alarm. The alarm stays active until it is acknowledged.
 
 use super::system;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
@@ -26,10 +28,18 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         if self.feature_level < FeatureLevel::Four {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(lease_loss_needs_level_4)));
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(lease_loss_needs_level_4),
+            ));
         }
-        let configured = written.iter().chain(unconfirmed).filter(|tag| self.site.tag(tag).is_some());
-        let devices: BTreeSet<(&str, &str)> = configured.map(|tag| (tag.segment(), tag.device())).collect();
+        let configured = written
+            .iter()
+            .chain(unconfirmed)
+            .filter(|tag| self.site.tag(tag).is_some());
+        let devices: BTreeSet<(&str, &str)> = configured
+            .map(|tag| (tag.segment(), tag.device()))
+            .collect();
         for (segment, device) in devices {
             let mut text = msg!(lease_not_renewed, self.node_name(node), time_of_day(at));
             let outcomes = [
@@ -39,33 +49,66 @@ impl Machine {
                 (msg!(stop_accepted), written, false),
             ];
             for (outcome, tags, is_value) in outcomes {
-                let is_stopped =
-                    |tag: &TagPath| self.site.tag(tag).is_some_and(|(_, spec)| spec.safe.is_none()) && self.stop_action(tag).is_some();
-                let names: Vec<&str> =
-                    tags.iter().filter(|tag| tag.device() == device && is_stopped(tag) != is_value).map(TagPath::tag).collect();
+                let is_stopped = |tag: &TagPath| {
+                    self.site
+                        .tag(tag)
+                        .is_some_and(|(_, spec)| spec.safe.is_none())
+                        && self.stop_action(tag).is_some()
+                };
+                let names: Vec<&str> = tags
+                    .iter()
+                    .filter(|tag| tag.device() == device && is_stopped(tag) != is_value)
+                    .map(TagPath::tag)
+                    .collect();
                 if !names.is_empty() {
                     text = joined!(text, "; ", outcome, ": ", names.join(", "));
                 }
             }
             let alarm_text = self.stored(text.clone(), MESSAGE_LEN_MAX);
             // The same text means that the report was retried.
-            let Some(id) = system::id(LEASE_LOSS, device).filter(|id| self.active_message(id) != Some(&alarm_text)) else { continue };
+            let Some(id) = system::id(LEASE_LOSS, device)
+                .filter(|id| self.active_message(id) != Some(&alarm_text))
+            else {
+                continue;
+            };
             let target = format!("{segment}/{device}");
-            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "lease-loss", target: &target, detail: text, reason: "" });
+            self.write_audit(AuditEvent {
+                actor: SYSTEM_ACTOR,
+                action: "lease-loss",
+                target: &target,
+                detail: text,
+                reason: "",
+            });
             self.set_system_alarm(&id, true, alarm_text, effects);
         }
         Ok(Reply::Done)
     }
 
-    /// Raises the alarm if the successor of a lost owner finds a tag at its safe value instead of its setpoint. Call it before the outcome is
-    /// stored.
-    pub(crate) fn detect_lease_loss(&mut self, tag: &TagPath, outcome: &ReconcileOutcome, epoch: Epoch, effects: &mut Vec<Effect>) {
-        if self.feature_level < FeatureLevel::Four || self.has_fallen_to_safe_value(tag, outcome) != Some(true) {
+    /// Raises the alarm if the successor of a lost owner finds a tag at its safe value instead of
+    /// its setpoint. Call it before the outcome is stored.
+    pub(crate) fn detect_lease_loss(
+        &mut self,
+        tag: &TagPath,
+        outcome: &ReconcileOutcome,
+        epoch: Epoch,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.feature_level < FeatureLevel::Four
+            || self.has_fallen_to_safe_value(tag, outcome) != Some(true)
+        {
             return;
         }
-        let takeover = self.takeovers.iter().rev().find(|takeover| takeover.segment == tag.segment() && takeover.epoch == epoch);
-        if takeover.is_some_and(|takeover| matches!(takeover.cause, TakeoverCause::SessionExpired | TakeoverCause::Restarted))
-            && let Some(id) = system::id(LEASE_LOSS, tag.device())
+        let takeover = self
+            .takeovers
+            .iter()
+            .rev()
+            .find(|takeover| takeover.segment == tag.segment() && takeover.epoch == epoch);
+        if takeover.is_some_and(|takeover| {
+            matches!(
+                takeover.cause,
+                TakeoverCause::SessionExpired | TakeoverCause::Restarted
+            )
+        }) && let Some(id) = system::id(LEASE_LOSS, tag.device())
         {
             let text = msg!(found_at_safe_value, tag);
             self.set_internal_alarm(&id, true, system::priority(&id), text, effects);
@@ -73,10 +116,16 @@ impl Machine {
     }
 
     fn has_fallen_to_safe_value(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> Option<bool> {
-        let (_, spec) = self.site.tag(tag).filter(|(device, _)| device.on_lease_loss == OnLeaseLoss::Safe)?;
+        let (_, spec) = self
+            .site
+            .tag(tag)
+            .filter(|(device, _)| device.on_lease_loss == OnLeaseLoss::Safe)?;
         let safe = spec.safe.as_ref()?;
-        let tolerance = spec.verification(&Name::new(tag.tag()).ok()?, safe)?.tolerance;
-        let was_safe = self.drifts.contains_key(tag) || self.setpoints.get(tag)?.value.within(safe, tolerance);
+        let tolerance = spec
+            .verification(&Name::new(tag.tag()).ok()?, safe)?
+            .tolerance;
+        let was_safe =
+            self.drifts.contains_key(tag) || self.setpoints.get(tag)?.value.within(safe, tolerance);
         Some(!was_safe && outcome.actual()?.within(safe, tolerance))
     }
 }

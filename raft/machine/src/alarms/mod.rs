@@ -1,5 +1,6 @@
-//! The site's alarms and the operators' actions on them. `labkeeper-alarm` implements the life cycle of one alarm. This module checks which
-//! node may report on which alarm, and updates the journal, the floods and the notifications.
+//! The site's alarms and the operators' actions on them. `labkeeper-alarm` implements the life
+//! cycle of one alarm. This module checks which node may report on which alarm, and updates the
+//! journal, the floods and the notifications.
 //!
 //! ```text
 //!   an owner's report (report) --------+
@@ -8,12 +9,12 @@
 //!   the state machine itself (system) -+
 //! ```
 //!
-//! **Owners report conditions, and the state machine decides what they mean.** A report is accepted only from the segment's owner under its
-//! epoch. It is level-triggered: a report of the known state changes nothing. So a takeover raises no alarm twice, and no alarm is lost
-//! with an owner.
+//! **Owners report conditions, and the state machine decides what they mean.** A report is accepted
+//! only from the segment's owner under its epoch. It is level-triggered: a report of the known
+//! state changes nothing. So a takeover raises no alarm twice, and no alarm is lost with an owner.
 //!
-//! **Bounded.** Each configured or system alarm that has ever left the normal state has at most one record. The journal and the list of
-//! floods have their own limits.
+//! **Bounded.** Each configured or system alarm that has ever left the normal state has at most one
+//! record. The journal and the list of floods have their own limits.
 
 mod flood;
 mod health;
@@ -64,7 +65,8 @@ pub enum AlarmCommand {
         /// In the order in which the events occurred. Each report is validated separately.
         reports: Vec<ConditionReport>,
     },
-    /// A node reports alarms about itself, or the leader reports stalled nodes and uncontrolled segments.
+    /// A node reports alarms about itself, or the leader reports stalled nodes and uncontrolled
+    /// segments.
     ReportSystem {
         node: NodeId,
         session: SessionId,
@@ -80,7 +82,8 @@ pub enum AlarmCommand {
         /// For each alarm: its id, whether it is active, and its text.
         reports: Vec<(AlarmId, bool, String)>,
     },
-    /// A node reports that it wrote safe values because its lease was about to end. From feature level 4 on.
+    /// A node reports that it wrote safe values because its lease was about to end. From feature
+    /// level 4 on.
     ReportLeaseLoss {
         node: NodeId,
         /// When the writes started, by the node's clock.
@@ -95,22 +98,47 @@ pub enum AlarmCommand {
 impl Machine {
     /// Adds `count` to the occurrence number of every alarm that has occurred.
     pub(crate) fn skip_occurrences(&mut self, count: u64) {
-        for (id, mut alarm) in self.alarms.records().clone().into_iter().filter(|(_, alarm)| alarm.occurrence > 0) {
+        for (id, mut alarm) in self
+            .alarms
+            .records()
+            .clone()
+            .into_iter()
+            .filter(|(_, alarm)| alarm.occurrence > 0)
+        {
             Arc::make_mut(&mut alarm).occurrence = alarm.occurrence.saturating_add(count);
             self.alarms.insert(id, alarm);
         }
     }
 
-    pub(crate) fn alarms_command(&mut self, command: AlarmCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn alarms_command(
+        &mut self,
+        command: AlarmCommand,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         match command {
-            AlarmCommand::Report { node, segment, epoch, reports } => self.report_conditions(node, &segment, epoch, reports, effects),
-            AlarmCommand::ReportSystem { node, session, reports } => self.report_system(node, session, reports, effects),
-            AlarmCommand::ReportOwner { node, segment, epoch, reports } => {
-                self.report_owner_alarms(node, &segment, epoch, reports, effects)
-            }
-            AlarmCommand::ReportLeaseLoss { node, at, written, unconfirmed } => {
-                self.report_lease_loss(node, at, &written, &unconfirmed, effects)
-            }
+            AlarmCommand::Report {
+                node,
+                segment,
+                epoch,
+                reports,
+            } => self.report_conditions(node, &segment, epoch, reports, effects),
+            AlarmCommand::ReportSystem {
+                node,
+                session,
+                reports,
+            } => self.report_system(node, session, reports, effects),
+            AlarmCommand::ReportOwner {
+                node,
+                segment,
+                epoch,
+                reports,
+            } => self.report_owner_alarms(node, &segment, epoch, reports, effects),
+            AlarmCommand::ReportLeaseLoss {
+                node,
+                at,
+                written,
+                unconfirmed,
+            } => self.report_lease_loss(node, at, &written, &unconfirmed, effects),
         }
     }
 
@@ -124,19 +152,33 @@ impl Machine {
         self.alarms.end_floods(self.time);
     }
 
-    /// Applies an event to an alarm, and updates the journal, the floods and the notifications. Returns whether the alarm changed.
+    /// Applies an event to an alarm, and updates the journal, the floods and the notifications.
+    /// Returns whether the alarm changed.
     ///
     /// # Errors
     /// Returns the [`Refusal`] of an operator's action. Nothing has changed then.
-    fn apply_alarm_event(&mut self, id: &AlarmId, event: Event, effects: &mut Vec<Effect>) -> Result<bool, Refusal> {
-        let Some(rules) = self.alarm_rules(id) else { return Ok(false) };
+    fn apply_alarm_event(
+        &mut self,
+        id: &AlarmId,
+        event: Event,
+        effects: &mut Vec<Effect>,
+    ) -> Result<bool, Refusal> {
+        let Some(rules) = self.alarm_rules(id) else {
+            return Ok(false);
+        };
         let stored = self.alarms.get(id);
-        let mut alarm = stored.map_or_else(|| Alarm::new(rules.priority), |stored| Alarm::clone(stored));
+        let mut alarm =
+            stored.map_or_else(|| Alarm::new(rules.priority), |stored| Alarm::clone(stored));
         let outcome = match event {
-            Event::Report { at, report } if self.is_field_alarm(id) => alarm.apply_report(&rules, self.time, at, report),
+            Event::Report { at, report } if self.is_field_alarm(id) => {
+                alarm.apply_report(&rules, self.time, at, report)
+            }
             event => alarm.step(&rules, self.time, event)?,
         };
-        let unchanged = stored.map_or_else(|| alarm == Alarm::new(rules.priority), |stored| **stored == alarm);
+        let unchanged = stored.map_or_else(
+            || alarm == Alarm::new(rules.priority),
+            |stored| **stored == alarm,
+        );
         if unchanged {
             return Ok(false);
         }
@@ -159,18 +201,33 @@ impl Machine {
 
     /// Appends a row to the journal, and queues the notifications for it.
     fn write_journal_row(&mut self, id: &AlarmId, alarm: &Alarm, row: JournalRow) {
-        let is_raising = matches!(row.transition, Transition::Raised | Transition::Escalated | Transition::ReAlarm);
-        let text = if row.by.text.as_stored().is_empty() && is_raising { alarm.text.clone() } else { row.by.text };
-        let is_cleared = matches!(row.transition, Transition::Cleared | Transition::ClearedLatched);
-        let is_for_resolved_routes = alarm.is_shown() && (is_cleared || row.transition == Transition::Raised);
-        if row.announced || (is_for_resolved_routes && self.site.routes.values().any(|route| route.resolved)) {
+        let is_raising = matches!(
+            row.transition,
+            Transition::Raised | Transition::Escalated | Transition::ReAlarm
+        );
+        let text = if row.by.text.as_stored().is_empty() && is_raising {
+            alarm.text.clone()
+        } else {
+            row.by.text
+        };
+        let is_cleared = matches!(
+            row.transition,
+            Transition::Cleared | Transition::ClearedLatched
+        );
+        let is_for_resolved_routes =
+            alarm.is_shown() && (is_cleared || row.transition == Transition::Raised);
+        if row.announced
+            || (is_for_resolved_routes && self.site.routes.values().any(|route| route.resolved))
+        {
             let notification = Notification {
                 alarm: id.clone(),
                 occurrence: row.occurrence,
                 transition: row.transition.as_str(),
                 state: row.state.to_string(),
                 priority: alarm.priority,
-                segment: Name::new(id.area()).ok().filter(|area| self.has_segment(area.as_str())),
+                segment: Name::new(id.area())
+                    .ok()
+                    .filter(|area| self.has_segment(area.as_str())),
                 text: if is_cleared {
                     self.notification_text(id, alarm, msg!(alarm_cleared), false)
                 } else {
@@ -204,16 +261,35 @@ impl Machine {
         self.alarms.journal.push(entry);
     }
 
-    /// Returns the text of a notification: the alarm id, the reading, `text`, and the configured guidance if `with_guidance` is set.
-    fn notification_text(&self, id: &AlarmId, alarm: &Alarm, text: Message, with_guidance: bool) -> Message {
+    /// Returns the text of a notification: the alarm id, the reading, `text`, and the configured
+    /// guidance if `with_guidance` is set.
+    fn notification_text(
+        &self,
+        id: &AlarmId,
+        alarm: &Alarm,
+        text: Message,
+        with_guidance: bool,
+    ) -> Message {
         let configured = self.configured_alarm(id);
         let tag = configured.as_ref().map(|configured| configured.tag);
         let unit = tag.map_or("", |tag| tag.unit.as_str());
-        let value = alarm.value.as_ref().map(|value| crate::text::with_unit(&crate::text::tag_value(tag, value), unit));
-        let action =
-            configured.map(|configured| configured.spec.guidance.action.clone()).filter(|action| with_guidance && !action.is_empty());
+        let value = alarm
+            .value
+            .as_ref()
+            .map(|value| crate::text::with_unit(&crate::text::tag_value(tag, value), unit));
+        let action = configured
+            .map(|configured| configured.spec.guidance.action.clone())
+            .filter(|action| with_guidance && !action.is_empty());
         let text = Some(text).filter(|text| !text.as_stored().is_empty());
-        let parts = [Some(id.to_message()), value.map(Message::from), text, action.map(Message::from)];
-        self.stored(Message::join(parts.into_iter().flatten(), ": "), MESSAGE_LEN_MAX)
+        let parts = [
+            Some(id.to_message()),
+            value.map(Message::from),
+            text,
+            action.map(Message::from),
+        ];
+        self.stored(
+            Message::join(parts.into_iter().flatten(), ": "),
+            MESSAGE_LEN_MAX,
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! Operators' actions on alarms. Each gets its response at once, and each that changes the alarm is audited.
+//! Operators' actions on alarms. Each gets its response at once, and each that changes the alarm is
+//! audited.
 
 use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
@@ -37,38 +38,63 @@ impl Machine {
         origin: RequestOrigin,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let by = Attribution { actor: origin.actor, text: origin.reason.into() };
+        let by = Attribution {
+            actor: origin.actor,
+            text: origin.reason.into(),
+        };
         let (event, description) = to_event(op, by.clone());
         check_len("the actor", &by.actor, ACTOR_LEN_MAX)?;
         check_len("the reason", by.text.as_stored(), REASON_LEN_MAX)?;
         if self.alarm_rules(alarm).is_none() {
-            return Err(Rejection::new(ErrorCode::UnknownAlarm, msg!(unknown_alarm, alarm)));
+            return Err(Rejection::new(
+                ErrorCode::UnknownAlarm,
+                msg!(unknown_alarm, alarm),
+            ));
         }
         let before = self.alarm_state_name(alarm);
-        let changed = self.apply_alarm_event(alarm, event, effects).map_err(|refusal| to_rejection(alarm, &refusal))?;
+        let changed = self
+            .apply_alarm_event(alarm, event, effects)
+            .map_err(|refusal| to_rejection(alarm, &refusal))?;
         if changed {
             let after = self.alarm_state_name(alarm);
             let detail = joined!(description, ": ", before, " -> ", after);
-            let audit_event = AuditEvent { actor: &by.actor, action: "alarm", target: alarm.as_str(), detail, reason: by.text.as_stored() };
+            let audit_event = AuditEvent {
+                actor: &by.actor,
+                action: "alarm",
+                target: alarm.as_str(),
+                detail,
+                reason: by.text.as_stored(),
+            };
             self.audit_change(audit_event, &before, &after);
         }
         Ok(Reply::Done)
     }
 
     fn alarm_state_name(&self, alarm: &AlarmId) -> String {
-        self.alarms.get(alarm).map_or_else(|| "normal".to_owned(), |alarm| alarm.state().to_string())
+        self.alarms
+            .get(alarm)
+            .map_or_else(|| "normal".to_owned(), |alarm| alarm.state().to_string())
     }
 }
 
-/// Converts an operator's action to an event, and returns it with its description for the audit log.
+/// Converts an operator's action to an event, and returns it with its description for the audit
+/// log.
 fn to_event(op: AlarmOp, by: Attribution) -> (Event, Message) {
     match op {
-        AlarmOp::Acknowledge { occurrence } => (Event::Acknowledge { occurrence, by }, msg!(alarm_acknowledged, occurrence)),
-        AlarmOp::Shelve { until: None } => (Event::Shelve { until: None, by }, msg!(alarm_shelved_once)),
+        AlarmOp::Acknowledge { occurrence } => (
+            Event::Acknowledge { occurrence, by },
+            msg!(alarm_acknowledged, occurrence),
+        ),
+        AlarmOp::Shelve { until: None } => {
+            (Event::Shelve { until: None, by }, msg!(alarm_shelved_once))
+        }
         AlarmOp::Shelve { until } => (Event::Shelve { until, by }, msg!(alarm_shelved)),
         AlarmOp::Unshelve => (Event::Unshelve { by }, msg!(alarm_unshelved)),
         AlarmOp::OutOfService => (Event::OutOfService { by }, msg!(alarm_out_of_service)),
-        AlarmOp::ReturnToService => (Event::ReturnToService { by }, msg!(alarm_returned_to_service)),
+        AlarmOp::ReturnToService => (
+            Event::ReturnToService { by },
+            msg!(alarm_returned_to_service),
+        ),
         AlarmOp::Reset => (Event::Reset { by }, msg!(alarm_reset)),
         AlarmOp::Comment => (Event::Comment { by }, msg!(alarm_commented)),
     }

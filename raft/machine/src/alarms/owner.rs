@@ -1,7 +1,9 @@
-//! The system alarms that an owner reports about the devices of its segment, from feature level 4 on.
+//! The system alarms that an owner reports about the devices of its segment, from feature level 4
+//! on.
 //!
-//! A report is accepted only under the segment's current epoch, and a report of the known state changes nothing. An alarm keeps its state
-//! across a takeover, until the new owner reports otherwise. It is cleared when its subject leaves the site.
+//! A report is accepted only under the segment's current epoch, and a report of the known state
+//! changes nothing. An alarm keeps its state across a takeover, until the new owner reports
+//! otherwise. It is cleared when its subject leaves the site.
 
 use super::lease_loss::LEASE_LOSS;
 use super::system::{self, parts};
@@ -68,7 +70,10 @@ impl OwnerAlarm {
     }
 
     pub(super) fn from_kind(kind: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|alarm| alarm.as_str() == kind)
+        Self::ALL
+            .iter()
+            .copied()
+            .find(|alarm| alarm.as_str() == kind)
     }
 }
 
@@ -83,11 +88,13 @@ impl Machine {
     #[must_use]
     pub fn is_owner_alarm_acknowledged(&self, kind: OwnerAlarm, subject: &Name) -> bool {
         let alarm = system::id(kind.as_str(), subject.as_str()).and_then(|id| self.alarms.get(&id));
-        alarm.is_some_and(|alarm| alarm.reported().active.is_some() && matches!(alarm.ack, Ack::Acked { .. }))
+        alarm.is_some_and(|alarm| {
+            alarm.reported().active.is_some() && matches!(alarm.ack, Ack::Acked { .. })
+        })
     }
 
-    /// Returns the report that makes an alarm active with `text`, or clears it if there is no text. Returns `None` if the report would
-    /// change nothing or would be refused.
+    /// Returns the report that makes an alarm active with `text`, or clears it if there is no text.
+    /// Returns `None` if the report would change nothing or would be refused.
     #[must_use]
     pub fn owner_alarm_change(
         &self,
@@ -98,7 +105,8 @@ impl Machine {
     ) -> Option<(AlarmId, bool, String)> {
         let id = system::id(kind.as_str(), subject.as_str())?;
         let text = text.map(|text| truncate(text.to_owned(), MESSAGE_LEN_MAX));
-        let is_due = self.active_text(&id) != text.as_deref() && self.is_owner_alarm_of(segment, &id);
+        let is_due =
+            self.active_text(&id) != text.as_deref() && self.is_owner_alarm_of(segment, &id);
         is_due.then(|| (id, text.is_some(), text.unwrap_or_default()))
     }
 
@@ -112,7 +120,10 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         self.require_owner(node, segment, epoch)?;
         if reports.len() > OWNER_REPORTS_MAX {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(too_many_owner_reports, reports.len(), OWNER_REPORTS_MAX)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(too_many_owner_reports, reports.len(), OWNER_REPORTS_MAX),
+            ));
         }
         let mut refused: u32 = 0;
         for (id, active, text) in reports {
@@ -125,10 +136,13 @@ impl Machine {
         Ok(Reply::Reported { refused })
     }
 
-    /// Clears the alarms whose subject has left the site, because no owner reports on them any more.
+    /// Clears the alarms whose subject has left the site, because no owner reports on them any
+    /// more.
     pub(super) fn clear_orphaned_owner_alarms(&mut self, effects: &mut Vec<Effect>) {
         for id in self.alarms.ids_with_prefix("system/") {
-            let Some((kind, subject)) = parts(&id) else { continue };
+            let Some((kind, subject)) = parts(&id) else {
+                continue;
+            };
             let is_from_owner = kind == LEASE_LOSS || OwnerAlarm::from_kind(kind).is_some();
             if is_from_owner && !self.site.devices.contains_key(subject) {
                 self.set_system_alarm(&id, false, String::new(), effects);
@@ -137,7 +151,16 @@ impl Machine {
     }
 
     fn is_owner_alarm_of(&self, segment: &str, id: &AlarmId) -> bool {
-        let Some((_, subject)) = parts(id).filter(|(kind, _)| OwnerAlarm::from_kind(kind).is_some()) else { return false };
-        self.feature_level >= FeatureLevel::Four && self.site.devices.get(subject).is_some_and(|device| device.segment.as_str() == segment)
+        let Some((_, subject)) =
+            parts(id).filter(|(kind, _)| OwnerAlarm::from_kind(kind).is_some())
+        else {
+            return false;
+        };
+        self.feature_level >= FeatureLevel::Four
+            && self
+                .site
+                .devices
+                .get(subject)
+                .is_some_and(|device| device.segment.as_str() == segment)
     }
 }

@@ -1,4 +1,5 @@
-//! The alarms about publishers. From feature level 4 on, each node has one for each `[publish.NAME]`. Below it, they share one alarm.
+//! The alarms about publishers. From feature level 4 on, each node has one for each
+//! `[publish.NAME]`. Below it, they share one alarm.
 
 use super::system::{id, priority};
 use crate::reply::Effect;
@@ -9,23 +10,36 @@ use std::collections::BTreeSet;
 const NOT_PUBLISHED: &str = "not-published";
 
 impl Machine {
-    /// Returns each publisher with its alarm on a node. If the two names are too long for one, that is the node's shared alarm.
+    /// Returns each publisher with its alarm on a node. If the two names are too long for one, that
+    /// is the node's shared alarm.
     #[must_use]
     pub fn publisher_alarms(&self, node: &str) -> Vec<(&Name, AlarmId)> {
         let alarm_of = |publisher: &Name| {
-            let own = id(NOT_PUBLISHED, &format!("{node}.{publisher}")).filter(|_| self.feature_level >= FeatureLevel::Four);
+            let own = id(NOT_PUBLISHED, &format!("{node}.{publisher}"))
+                .filter(|_| self.feature_level >= FeatureLevel::Four);
             own.or_else(|| id(NOT_PUBLISHED, node))
         };
-        self.site.publish.keys().filter_map(|publisher| Some((publisher, alarm_of(publisher)?))).collect()
+        self.site
+            .publish
+            .keys()
+            .filter_map(|publisher| Some((publisher, alarm_of(publisher)?)))
+            .collect()
     }
 
     pub(super) fn is_publisher_alarm(&self, node: &str, alarm: &AlarmId) -> bool {
-        self.feature_level >= FeatureLevel::Four && self.publisher_alarms(node).iter().any(|(_, known)| known == alarm)
+        self.feature_level >= FeatureLevel::Four
+            && self
+                .publisher_alarms(node)
+                .iter()
+                .any(|(_, known)| known == alarm)
     }
 
     /// Clears the alarms of removed publishers and nodes.
     pub(super) fn clear_orphaned_publisher_alarms(&mut self, effects: &mut Vec<Effect>) {
-        let of_nodes = self.nodes.values().flat_map(|node| self.publisher_alarms(node.name.as_str()));
+        let of_nodes = self
+            .nodes
+            .values()
+            .flat_map(|node| self.publisher_alarms(node.name.as_str()));
         let known: BTreeSet<AlarmId> = of_nodes.map(|(_, alarm)| alarm).collect();
         for alarm in self.alarms.ids_with_prefix("system/not-published/") {
             if !known.contains(&alarm) {

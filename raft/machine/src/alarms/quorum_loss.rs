@@ -1,20 +1,23 @@
-//! Detects that the site had no quorum. Nothing can be committed during such an outage, not even a record of the outage. It shows as a time
-//! gap between the entries before and after it.
+//! Detects that the site had no quorum. Nothing can be committed during such an outage, not even a
+//! record of the outage. It shows as a time gap between the entries before and after it.
 //!
 //! ```text
 //!   renewed ── 0.3 s ── renewed ── 0.3 s ── renewed ─────────── 40 s ─────────── opened or renewed
 //!                                                    nothing was committed: no quorum
 //! ```
 //!
-//! As long as any node has a session, that session is renewed or ended through the log. So if the newest renewal of all sessions is old,
-//! nothing could be committed. The first session that is opened or renewed after the gap raises and clears the alarm, whose text gives the
-//! duration. (A leader without a quorum still appends session expiries to its log. Those entries count as part of the gap.) A site whose
-//! last session was ended on purpose is shut down, and has not lost its quorum.
+//! As long as any node has a session, that session is renewed or ended through the log. So if the
+//! newest renewal of all sessions is old, nothing could be committed. The first session that is
+//! opened or renewed after the gap raises and clears the alarm, whose text gives the duration. (A
+//! leader without a quorum still appends session expiries to its log. Those entries count as part
+//! of the gap.) A site whose last session was ended on purpose is shut down, and has not lost its
+//! quorum.
 //!
-//! During the outage, each node detects the gap itself ([`Machine::no_quorum_since`]). A node cannot determine whether the whole site has
-//! no quorum or only the node itself is isolated.
+//! During the outage, each node detects the gap itself ([`Machine::no_quorum_since`]). A node
+//! cannot determine whether the whole site has no quorum or only the node itself is isolated.
 //!
-//! If a new leader's clock is ahead of the previous leader's, the difference looks like such a gap. Clock skew has its own alarm.
+//! If a new leader's clock is ahead of the previous leader's, the difference looks like such a gap.
+//! Clock skew has its own alarm.
 
 use super::system;
 use crate::reply::Effect;
@@ -24,45 +27,71 @@ use crate::{FeatureLevel, LogCommand, Machine};
 use labkeeper_model::{AlarmId, Name, Timestamp, msg};
 use std::time::Duration;
 
-/// The longest gap between commits that does not raise an alarm. The loss of a leader causes a gap of at most 3 s (its lease of 1.5 s, and
-/// one or two elections), so a failover never raises the alarm.
+/// The longest gap between commits that does not raise an alarm. The loss of a leader causes a gap
+/// of at most 3 s (its lease of 1.5 s, and one or two elections), so a failover never raises the
+/// alarm.
 pub const COMMIT_GAP_MAX: Duration = Duration::from_secs(5);
 
 const SUBJECT: &str = "site";
 
 impl Machine {
-    /// Returns the id of the alarm for a lost quorum. There is only one, because a site has only one quorum.
+    /// Returns the id of the alarm for a lost quorum. There is only one, because a site has only
+    /// one quorum.
     #[must_use]
     pub fn no_quorum_alarm() -> Option<AlarmId> {
-        Some(AlarmId::system(&Name::new(system::NO_QUORUM).ok()?, &Name::new(SUBJECT).ok()?))
+        Some(AlarmId::system(
+            &Name::new(system::NO_QUORUM).ok()?,
+            &Name::new(SUBJECT).ok()?,
+        ))
     }
 
-    /// Returns the time since which no session could be renewed, as of `now`. `None` if the gap is too short to count, or if the site is
-    /// shut down.
+    /// Returns the time since which no session could be renewed, as of `now`. `None` if the gap is
+    /// too short to count, or if the site is shut down.
     #[must_use]
     pub fn no_quorum_since(&self, now: Timestamp) -> Option<Timestamp> {
-        // A planned stop can be the last entry before the quorum is lost. The site is not shut down while another session is alive.
+        // A planned stop can be the last entry before the quorum is lost. The site is not shut down
+        // while another session is alive.
         let (newest, is_planned_stop) = self.commit_gap(now)?;
         (!is_planned_stop || self.sessions.values().any(|session| session.alive)).then_some(newest)
     }
 
-    /// Returns the time of the last session activity if that is too long ago, and whether the activity was a planned stop.
+    /// Returns the time of the last session activity if that is too long ago, and whether the
+    /// activity was a planned stop.
     fn commit_gap(&self, now: Timestamp) -> Option<(Timestamp, bool)> {
-        self.sessions.values().map(last_activity).max().filter(|(newest, _)| now > newest.saturating_add(COMMIT_GAP_MAX))
+        self.sessions
+            .values()
+            .map(last_activity)
+            .max()
+            .filter(|(newest, _)| now > newest.saturating_add(COMMIT_GAP_MAX))
     }
 
-    /// Returns the start of the outage that this command ends, if the command opens or renews a session.
+    /// Returns the start of the outage that this command ends, if the command opens or renews a
+    /// session.
     pub(crate) fn outage_ended_by(&self, command: &LogCommand) -> Option<Timestamp> {
-        let is_activity = matches!(command, LogCommand::OpenSession { .. } | LogCommand::RenewSession { .. });
-        self.commit_gap(self.time).filter(|(_, is_planned_stop)| is_activity && !is_planned_stop).map(|(newest, _)| newest)
+        let is_activity = matches!(
+            command,
+            LogCommand::OpenSession { .. } | LogCommand::RenewSession { .. }
+        );
+        self.commit_gap(self.time)
+            .filter(|(_, is_planned_stop)| is_activity && !is_planned_stop)
+            .map(|(newest, _)| newest)
     }
 
     /// Raises and clears the alarm for an outage that has just ended.
     pub(crate) fn record_quorum_loss(&mut self, since: Timestamp, effects: &mut Vec<Effect>) {
-        let Some(alarm) = Self::no_quorum_alarm() else { return };
+        let Some(alarm) = Self::no_quorum_alarm() else {
+            return;
+        };
         let day = |time: Timestamp| time.as_millis().div_euclid(86_400_000);
-        let needs_dates = self.feature_level() >= FeatureLevel::Four && day(since) != day(self.time);
-        let [from, to] = [since, self.time].map(|time| if needs_dates { date_and_time(time) } else { time_of_day(time) });
+        let needs_dates =
+            self.feature_level() >= FeatureLevel::Four && day(since) != day(self.time);
+        let [from, to] = [since, self.time].map(|time| {
+            if needs_dates {
+                date_and_time(time)
+            } else {
+                time_of_day(time)
+            }
+        });
         let lasted = Duration::from_secs(self.time.saturating_since(since).as_secs());
         let text = msg!(quorum_was_lost, duration(lasted), from, to);
         self.set_internal_alarm(&alarm, true, system::priority(&alarm), text, effects);
@@ -70,8 +99,8 @@ impl Machine {
     }
 }
 
-/// Returns the time of a session's last activity, and whether that was a planned stop. A session that ended before its lease ran out was
-/// ended by its own node.
+/// Returns the time of a session's last activity, and whether that was a planned stop. A session
+/// that ended before its lease ran out was ended by its own node.
 fn last_activity(session: &Session) -> (Timestamp, bool) {
     match session.ended {
         Some(ended) if ended < session.renewed.saturating_add(session.terms.lease) => (ended, true),

@@ -1,4 +1,5 @@
-//! Applies owners' reports of alarm conditions, and handles the effects of takeovers and configuration changes on alarms.
+//! Applies owners' reports of alarm conditions, and handles the effects of takeovers and
+//! configuration changes on alarms.
 
 use super::JournalEntry;
 use crate::Machine;
@@ -9,10 +10,11 @@ use labkeeper_model::{AlarmId, Epoch, ErrorCode, NodeId, Timestamp, Value, msg};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of condition reports in one command. A segment with 10,000 alarms reports all of them in ten entries of about 100 kB.
+/// Maximum number of condition reports in one command. A segment with 10,000 alarms reports all of
+/// them in ten entries of about 100 kB.
 pub const CONDITION_REPORTS_MAX: usize = 1_000;
-/// How long a takeover suppresses communication faults. It is twice the duration of a takeover with the slowest lease, plus the devices'
-/// own timeouts.
+/// How long a takeover suppresses communication faults. It is twice the duration of a takeover with
+/// the slowest lease, plus the devices' own timeouts.
 pub const TAKEOVER_GRACE: Duration = Duration::from_secs(60);
 /// How far an owner's clock may be ahead of the site time. Command reports have the same bound.
 const CLOCK_AHEAD_MAX: Duration = Duration::from_secs(60);
@@ -37,7 +39,14 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         if reports.len() > CONDITION_REPORTS_MAX {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(too_many_condition_reports, reports.len(), CONDITION_REPORTS_MAX)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(
+                    too_many_condition_reports,
+                    reports.len(),
+                    CONDITION_REPORTS_MAX
+                ),
+            ));
         }
         let owned = self.require_owner(node, segment, epoch).is_ok();
         let mut refused: u32 = 0;
@@ -52,10 +61,19 @@ impl Machine {
         Ok(Reply::Reported { refused })
     }
 
-    fn apply_condition_report(&mut self, segment: &str, epoch: Epoch, condition: ConditionReport, effects: &mut Vec<Effect>) {
+    fn apply_condition_report(
+        &mut self,
+        segment: &str,
+        epoch: Epoch,
+        condition: ConditionReport,
+        effects: &mut Vec<Effect>,
+    ) {
         let ConditionReport { alarm, at, report } = condition;
         let at = at.min(self.time.saturating_add(CLOCK_AHEAD_MAX));
-        let may_raise = matches!(report, AlarmReport::Active { .. } | AlarmReport::Chattering { .. });
+        let may_raise = matches!(
+            report,
+            AlarmReport::Active { .. } | AlarmReport::Chattering { .. }
+        );
         if may_raise
             && self.comm_fault_device(&alarm).is_some()
             && let Some(until) = self.takeover_grace_until(segment, epoch)
@@ -63,29 +81,51 @@ impl Machine {
             let _ = self.apply_alarm_event(&alarm, Event::TakeoverBegan { until }, effects);
         }
         // Reports are never refused.
-        let _ = self.apply_alarm_event(&alarm, Event::Report { at, report: sanitize(report) }, effects);
+        let _ = self.apply_alarm_event(
+            &alarm,
+            Event::Report {
+                at,
+                report: sanitize(report),
+            },
+            effects,
+        );
     }
 
-    /// Returns until when the takeover under an epoch suppresses communication faults; `None` if the owner has reported its completion.
+    /// Returns until when the takeover under an epoch suppresses communication faults; `None` if
+    /// the owner has reported its completion.
     fn takeover_grace_until(&self, segment: &str, epoch: Epoch) -> Option<Timestamp> {
-        let record = self.takeovers.iter().rev().find(|record| record.segment == segment && record.epoch == epoch)?;
-        record.report.is_none().then(|| record.assigned.saturating_add(TAKEOVER_GRACE))
+        let record = self
+            .takeovers
+            .iter()
+            .rev()
+            .find(|record| record.segment == segment && record.epoch == epoch)?;
+        record
+            .report
+            .is_none()
+            .then(|| record.assigned.saturating_add(TAKEOVER_GRACE))
     }
 
-    /// Ends the suppression of communication faults after a completed takeover. If a device is still unreachable, the takeover is not the
-    /// cause.
+    /// Ends the suppression of communication faults after a completed takeover. If a device is
+    /// still unreachable, the takeover is not the cause.
     pub(crate) fn end_takeover_grace(&mut self, segment: &str, effects: &mut Vec<Effect>) {
         for alarm in self.alarms.ids_with_prefix(&format!("{segment}/")) {
-            if self.alarms.get(&alarm).is_some_and(|alarm| alarm.overrides.takeover_until.is_some()) {
+            if self
+                .alarms
+                .get(&alarm)
+                .is_some_and(|alarm| alarm.overrides.takeover_until.is_some())
+            {
                 let _ = self.apply_alarm_event(&alarm, Event::TakeoverEnded, effects);
             }
         }
     }
 
-    /// Removes the alarms that a new configuration does not have, and applies the current rules to the others.
+    /// Removes the alarms that a new configuration does not have, and applies the current rules to
+    /// the others.
     pub(super) fn apply_config_to_alarms(&mut self, effects: &mut Vec<Effect>) {
         for id in self.alarms.records().keys().cloned().collect::<Vec<_>>() {
-            let Some(stored) = self.alarms.get(&id).cloned() else { continue };
+            let Some(stored) = self.alarms.get(&id).cloned() else {
+                continue;
+            };
             let needs_config = id.area() != "system";
             if needs_config && !self.is_permanent_alarm(&id) {
                 self.remove_alarm(&id, &stored, effects);
@@ -126,14 +166,34 @@ impl Machine {
 
 /// Drops an oversized text value, truncates the cause, and raises the severity to at least 1.
 fn sanitize(report: AlarmReport) -> AlarmReport {
-    let value = |value: Option<Value>| value.filter(|value| !matches!(value, Value::Text(text) if text.len() > VALUE_LEN_MAX));
+    let value = |value: Option<Value>| {
+        value.filter(|value| !matches!(value, Value::Text(text) if text.len() > VALUE_LEN_MAX))
+    };
     match report {
-        AlarmReport::Active { severity, value: reading } => AlarmReport::Active { severity: severity.max(1), value: value(reading) },
-        AlarmReport::Clear { value: reading } => AlarmReport::Clear { value: value(reading) },
-        AlarmReport::Bad { cause } => AlarmReport::Bad { cause: truncate(cause.as_stored().to_owned(), MESSAGE_LEN_MAX).into() },
-        AlarmReport::Chattering { cycles, active, severity, value: reading } => {
-            AlarmReport::Chattering { cycles, active, severity: severity.max(1), value: value(reading) }
-        }
+        AlarmReport::Active {
+            severity,
+            value: reading,
+        } => AlarmReport::Active {
+            severity: severity.max(1),
+            value: value(reading),
+        },
+        AlarmReport::Clear { value: reading } => AlarmReport::Clear {
+            value: value(reading),
+        },
+        AlarmReport::Bad { cause } => AlarmReport::Bad {
+            cause: truncate(cause.as_stored().to_owned(), MESSAGE_LEN_MAX).into(),
+        },
+        AlarmReport::Chattering {
+            cycles,
+            active,
+            severity,
+            value: reading,
+        } => AlarmReport::Chattering {
+            cycles,
+            active,
+            severity: severity.max(1),
+            value: value(reading),
+        },
         AlarmReport::Good | AlarmReport::Suppressed(_) => report,
     }
 }

@@ -29,21 +29,28 @@ impl Machine {
         let mut parts = id.as_str().split('/');
         let (segment, device) = (parts.next()?, parts.next()?);
         (parts.next() == Some("comm-fault") && parts.next().is_none()).then_some(())?;
-        self.site.devices.get(device).filter(|spec| spec.segment.as_str() == segment)
+        self.site
+            .devices
+            .get(device)
+            .filter(|spec| spec.segment.as_str() == segment)
     }
 
-    /// Returns whether the alarm is one that a segment's owner reports: an alarm of a tag, or a communication fault.
+    /// Returns whether the alarm is one that a segment's owner reports: an alarm of a tag, or a
+    /// communication fault.
     pub(crate) fn is_field_alarm(&self, id: &AlarmId) -> bool {
         self.configured_alarm(id).is_some() || self.comm_fault_device(id).is_some()
     }
 
-    /// Returns whether the alarm exists for as long as the configuration and the nodes stay the same. The record of any other alarm is
-    /// removed when it is back to normal.
+    /// Returns whether the alarm exists for as long as the configuration and the nodes stay the
+    /// same. The record of any other alarm is removed when it is back to normal.
     pub(crate) fn is_permanent_alarm(&self, id: &AlarmId) -> bool {
-        self.is_field_alarm(id) || self.interlock_alarm_priority(id).is_some() || self.is_permanent_system_alarm(id)
+        self.is_field_alarm(id)
+            || self.interlock_alarm_priority(id).is_some()
+            || self.is_permanent_system_alarm(id)
     }
 
-    /// Returns the interlock's priority, if the id is that of an alarm about a configured interlock.
+    /// Returns the interlock's priority, if the id is that of an alarm about a configured
+    /// interlock.
     pub(crate) fn interlock_alarm_priority(&self, id: &AlarmId) -> Option<Priority> {
         let rest = id.as_str().strip_prefix("interlock/")?;
         let (name, alarm_kind) = rest.split_once('/')?;
@@ -54,8 +61,15 @@ impl Machine {
     /// Returns the rules of an alarm; `None` if there is no such alarm.
     pub(crate) fn alarm_rules(&self, id: &AlarmId) -> Option<Rules> {
         if let Some(configured) = self.configured_alarm(id) {
-            let class = configured.spec.class.as_ref().and_then(|class| self.site.classes.get(class));
-            return Some(Rules::of(configured.spec, class.unwrap_or(&AlarmClass::default())));
+            let class = configured
+                .spec
+                .class
+                .as_ref()
+                .and_then(|class| self.site.classes.get(class));
+            return Some(Rules::of(
+                configured.spec,
+                class.unwrap_or(&AlarmClass::default()),
+            ));
         }
         if let Some(device) = self.comm_fault_device(id) {
             return Some(Rules::plain(device.comm_priority));
@@ -64,11 +78,15 @@ impl Machine {
         exists.then(|| self.internal_rules(id, None))
     }
 
-    /// Returns the rules of an alarm that the state machine raises itself. If `priority` is `None`, the priority comes from the alarm's
-    /// record. Without a record, it comes from the alarm's interlock or its kind.
+    /// Returns the rules of an alarm that the state machine raises itself. If `priority` is `None`,
+    /// the priority comes from the alarm's record. Without a record, it comes from the alarm's
+    /// interlock or its kind.
     pub(super) fn internal_rules(&self, id: &AlarmId, priority: Option<Priority>) -> Rules {
         let recorded = self.alarms.get(id).map(|alarm| alarm.priority);
-        let priority = priority.or(recorded).or(self.interlock_alarm_priority(id)).unwrap_or_else(|| system::priority(id));
+        let priority = priority
+            .or(recorded)
+            .or(self.interlock_alarm_priority(id))
+            .unwrap_or_else(|| system::priority(id));
         system::rules(id, priority)
     }
 }

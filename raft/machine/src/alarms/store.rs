@@ -1,4 +1,5 @@
-//! Stores the alarm records, indexed by id and by deadline, together with the journal and the floods.
+//! Stores the alarm records, indexed by id and by deadline, together with the journal and the
+//! floods.
 
 use super::flood::Floods;
 use super::journal::{Journal, JournalEntry};
@@ -20,11 +21,25 @@ pub struct Alarms {
 }
 
 impl Alarms {
-    /// Builds the state from the parts of a dump. `journal_next` is the number of the next journal entry.
+    /// Builds the state from the parts of a dump. `journal_next` is the number of the next journal
+    /// entry.
     #[must_use]
-    pub fn restore(records: BTreeMap<AlarmId, Arc<Alarm>>, journal: Vec<Arc<JournalEntry>>, journal_next: u64, floods: Floods) -> Self {
-        let due = records.iter().filter_map(|(id, alarm)| Some((alarm.due?, id.clone()))).collect();
-        Self { records, due, journal: Journal::restore(journal, journal_next), floods }
+    pub fn restore(
+        records: BTreeMap<AlarmId, Arc<Alarm>>,
+        journal: Vec<Arc<JournalEntry>>,
+        journal_next: u64,
+        floods: Floods,
+    ) -> Self {
+        let due = records
+            .iter()
+            .filter_map(|(id, alarm)| Some((alarm.due?, id.clone())))
+            .collect();
+        Self {
+            records,
+            due,
+            journal: Journal::restore(journal, journal_next),
+            floods,
+        }
     }
 
     /// Returns the records by alarm id.
@@ -56,8 +71,14 @@ impl Alarms {
 
     /// Returns the ids of the records that start with `prefix`, which ends with a slash.
     pub(crate) fn ids_with_prefix(&self, prefix: &str) -> Vec<AlarmId> {
-        let records = self.records.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-        records.map(|(id, _)| id).take_while(|id| id.as_str().starts_with(prefix)).cloned().collect()
+        let records = self
+            .records
+            .range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        records
+            .map(|(id, _)| id)
+            .take_while(|id| id.as_str().starts_with(prefix))
+            .cloned()
+            .collect()
     }
 
     pub(super) fn insert(&mut self, id: AlarmId, alarm: Arc<Alarm>) {
@@ -78,7 +99,11 @@ impl Alarms {
 
     /// Returns the alarms that have a timer due at `now` or earlier.
     pub(super) fn due_by(&self, now: Timestamp) -> Vec<AlarmId> {
-        self.due.iter().take_while(|(due, _)| *due <= now).map(|(_, id)| id.clone()).collect()
+        self.due
+            .iter()
+            .take_while(|(due, _)| *due <= now)
+            .map(|(_, id)| id.clone())
+            .collect()
     }
 
     pub(super) fn count_for_flood(&mut self, id: &AlarmId, now: Timestamp) {
@@ -97,7 +122,11 @@ impl Alarms {
 
     /// Checks that the deadline index matches the records.
     pub(crate) fn index_agrees(&self) -> bool {
-        let due: BTreeSet<_> = self.records.iter().filter_map(|(id, alarm)| Some((alarm.due?, id.clone()))).collect();
+        let due: BTreeSet<_> = self
+            .records
+            .iter()
+            .filter_map(|(id, alarm)| Some((alarm.due?, id.clone())))
+            .collect();
         due == self.due
     }
 }

@@ -1,5 +1,5 @@
-//! System alarms, which are about the site itself. The state machine derives them from its own state after each change, or takes them from
-//! the reports of nodes.
+//! System alarms, which are about the site itself. The state machine derives them from its own
+//! state after each change, or takes them from the reports of nodes.
 //!
 //! | alarm | active while |
 //! |---|---|
@@ -24,8 +24,9 @@
 //! | `system/name-lookup/NODE`, `system/log-output/NODE` | the node reports that this service of its host hangs; from feature level 4 on |
 //! | `system/voter-replaced/NODE` | the leader's report is not acknowledged (see `voter_replaced`); from feature level 4 on |
 //!
-//! The alarms about interlocks, notifications, access, ramps, actors, restores, runs, outages and the logbook are raised by their own modules.
-//! So are those that a segment's owner reports (`owner` and `lease_loss`).
+//! The alarms about interlocks, notifications, access, ramps, actors, restores, runs, outages and
+//! the logbook are raised by their own modules. So are those that a segment's owner reports
+//! (`owner` and `lease_loss`).
 
 use super::health::{NODE_STALLED, NOT_CONTROLLED};
 use super::lease_loss::LEASE_LOSS;
@@ -36,16 +37,20 @@ use crate::text::{MESSAGE_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, NoFailover};
 use labkeeper_alarm::{Alarm, AlarmReport, Event, Quality, Rules};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Message, Name, NodeId, SessionId, msg};
+use labkeeper_model::{
+    AlarmId, CommandId, CommandState, ErrorCode, Message, Name, NodeId, SessionId, msg,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a segment may be unowned before that raises an alarm. When a site starts, its nodes come up within seconds of each other.
+/// How long a segment may be unowned before that raises an alarm. When a site starts, its nodes
+/// come up within seconds of each other.
 const NO_OWNER_DELAY: Duration = Duration::from_secs(5);
-/// Maximum number of commands with an unknown outcome that each get an alarm. It is more than an operator would ever investigate. Further
-/// commands appear only in the audit log.
+/// Maximum number of commands with an unknown outcome that each get an alarm. It is more than an
+/// operator would ever investigate. Further commands appear only in the audit log.
 pub const UNKNOWN_OUTCOME_ALARMS_MAX: usize = 1_000;
-/// Maximum number of system alarm reports in one command. A node has twelve kinds of alarms about itself.
+/// Maximum number of system alarm reports in one command. A node has twelve kinds of alarms about
+/// itself.
 pub const SYSTEM_REPORTS_MAX: usize = 16;
 
 const NODE_LOST: &str = "node-lost";
@@ -73,14 +78,30 @@ const NOT_RECORDED: &str = "not-recorded";
 /// The node's disk is too slow for its lease.
 const SLOW_DISK: &str = "slow-disk";
 /// The alarms that a node may report about itself from feature level 2 on.
-const NODE_KINDS_LEVEL_2: [&str; 6] = [STATES_DIFFER, NOT_RECORDED, "history-room", "not-published", "backup", SLOW_DISK];
-/// The node has met a restored copy of this site, or the site that this one has replaced. From feature level 3 on.
+const NODE_KINDS_LEVEL_2: [&str; 6] = [
+    STATES_DIFFER,
+    NOT_RECORDED,
+    "history-room",
+    "not-published",
+    "backup",
+    SLOW_DISK,
+];
+/// The node has met a restored copy of this site, or the site that this one has replaced. From
+/// feature level 3 on.
 const OTHER_SITE: &str = "other-site";
 /// The alarms that a node may report about itself from feature level 3 on.
 const NODE_KINDS_LEVEL_3: [&str; 3] = [OTHER_SITE, "connections", "certificate"];
 /// The alarms that a node may report about itself from feature level 4 on.
-const NODE_KINDS_LEVEL_4: [&str; 8] =
-    ["history-lag", "history-copies", "link", "snapshot-damaged", "name-lookup", "log-output", "audit-archive", "audit-budget"];
+const NODE_KINDS_LEVEL_4: [&str; 8] = [
+    "history-lag",
+    "history-copies",
+    "link",
+    "snapshot-damaged",
+    "name-lookup",
+    "log-output",
+    "audit-archive",
+    "audit-budget",
+];
 
 /// Returns the kind of a system alarm; empty for any other alarm.
 fn kind(id: &AlarmId) -> &str {
@@ -100,24 +121,37 @@ pub(super) fn priority(id: &AlarmId) -> Priority {
 }
 
 pub(super) fn rules(id: &AlarmId, priority: Priority) -> Rules {
-    let on_delay = if matches!(kind(id), NO_OWNER | NO_FAILOVER) { NO_OWNER_DELAY } else { Duration::ZERO };
+    let on_delay = if matches!(kind(id), NO_OWNER | NO_FAILOVER) {
+        NO_OWNER_DELAY
+    } else {
+        Duration::ZERO
+    };
     Rules {
         on_delay,
         clears_on_ack: matches!(
             kind(id),
-            OUTCOME_UNKNOWN | RESTORE_FAILED | RUN_QUEUE | RAMP_FAILED | MESSAGE_LOST | LEASE_LOSS | VOTER_REPLACED
+            OUTCOME_UNKNOWN
+                | RESTORE_FAILED
+                | RUN_QUEUE
+                | RAMP_FAILED
+                | MESSAGE_LOST
+                | LEASE_LOSS
+                | VOTER_REPLACED
         ),
         ..Rules::plain(priority)
     }
 }
 
 pub(super) fn id(kind: &str, subject: &str) -> Option<AlarmId> {
-    Some(AlarmId::system(&Name::new(kind).ok()?, &Name::new(subject).ok()?))
+    Some(AlarmId::system(
+        &Name::new(kind).ok()?,
+        &Name::new(subject).ok()?,
+    ))
 }
 
 impl Machine {
-    /// Raises or clears an alarm that the state machine detects itself, such as a tripped interlock. It is level-triggered: setting the
-    /// same state twice changes nothing.
+    /// Raises or clears an alarm that the state machine detects itself, such as a tripped
+    /// interlock. It is level-triggered: setting the same state twice changes nothing.
     pub(crate) fn set_internal_alarm(
         &mut self,
         alarm: &AlarmId,
@@ -131,18 +165,38 @@ impl Machine {
         if is_active == active {
             return;
         }
-        // Store the record first, so that it has its priority and its text even before the first occurrence.
+        // Store the record first, so that it has its priority and its text even before the first
+        // occurrence.
         let rules = self.internal_rules(alarm, Some(priority));
         let mut record = stored.map_or_else(|| Alarm::new(priority), |stored| Alarm::clone(stored));
-        record.text = if active { self.stored(text, MESSAGE_LEN_MAX) } else { record.text };
+        record.text = if active {
+            self.stored(text, MESSAGE_LEN_MAX)
+        } else {
+            record.text
+        };
         record.apply_rules(&rules);
         self.alarms.insert(alarm.clone(), Arc::new(record));
-        let report = if active { AlarmReport::Active { severity: 1, value: None } } else { AlarmReport::Clear { value: None } };
+        let report = if active {
+            AlarmReport::Active {
+                severity: 1,
+                value: None,
+            }
+        } else {
+            AlarmReport::Clear { value: None }
+        };
         // Reports are never refused.
-        let _ = self.apply_alarm_event(alarm, Event::Report { at: self.time, report }, effects);
+        let _ = self.apply_alarm_event(
+            alarm,
+            Event::Report {
+                at: self.time,
+                report,
+            },
+            effects,
+        );
     }
 
-    /// Returns whether this is a system alarm about an existing node or segment, or about the site's quorum.
+    /// Returns whether this is a system alarm about an existing node or segment, or about the
+    /// site's quorum.
     pub(super) fn is_permanent_system_alarm(&self, id: &AlarmId) -> bool {
         match parts(id) {
             Some((NODE_LOST, node)) => self.node_by_name(node).is_some(),
@@ -155,13 +209,20 @@ impl Machine {
     /// Returns whether a node reports that its disk is too slow for its lease.
     #[must_use]
     pub fn has_slow_disk(&self, node: &Name) -> bool {
-        id(SLOW_DISK, node.as_str()).and_then(|alarm| self.alarms.get(&alarm)).is_some_and(|alarm| alarm.reported().active.is_some())
+        id(SLOW_DISK, node.as_str())
+            .and_then(|alarm| self.alarms.get(&alarm))
+            .is_some_and(|alarm| alarm.reported().active.is_some())
     }
 
-    /// Clears the alarms that nodes have reported about themselves. This is needed when all nodes are removed, because normally only the
-    /// reporting node clears such an alarm.
+    /// Clears the alarms that nodes have reported about themselves. This is needed when all nodes
+    /// are removed, because normally only the reporting node clears such an alarm.
     pub(crate) fn clear_node_reported_alarms(&mut self, effects: &mut Vec<Effect>) {
-        for kind in NODE_KINDS.iter().chain(&NODE_KINDS_LEVEL_2).chain(&NODE_KINDS_LEVEL_3).chain(&NODE_KINDS_LEVEL_4) {
+        for kind in NODE_KINDS
+            .iter()
+            .chain(&NODE_KINDS_LEVEL_2)
+            .chain(&NODE_KINDS_LEVEL_3)
+            .chain(&NODE_KINDS_LEVEL_4)
+        {
             for alarm in self.alarms.ids_with_prefix(&format!("system/{kind}/")) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
@@ -172,7 +233,13 @@ impl Machine {
     pub(crate) fn raise_node_lost(&mut self, node: NodeId, effects: &mut Vec<Effect>) {
         let name = self.node_name(node);
         if let Some(alarm) = id(NODE_LOST, &name) {
-            self.set_internal_alarm(&alarm, true, priority(&alarm), msg!(node_lost, name), effects);
+            self.set_internal_alarm(
+                &alarm,
+                true,
+                priority(&alarm),
+                msg!(node_lost, name),
+                effects,
+            );
         }
     }
 
@@ -186,14 +253,32 @@ impl Machine {
     /// Raises and clears the system alarms according to the effects of a command.
     pub(crate) fn update_system_alarms(&mut self, effects: &mut Vec<Effect>) {
         let affects_owners = |effect: &Effect| {
-            matches!(effect, Effect::OwnershipChanged { .. } | Effect::NodesChanged | Effect::SessionChanged { .. } | Effect::SiteChanged)
+            matches!(
+                effect,
+                Effect::OwnershipChanged { .. }
+                    | Effect::NodesChanged
+                    | Effect::SessionChanged { .. }
+                    | Effect::SiteChanged
+            )
         };
-        let devices_changed = effects.iter().any(|effect| matches!(effect, Effect::DeviceChanged { .. } | Effect::SiteChanged));
-        let nodes_changed = effects.iter().any(|effect| matches!(effect, Effect::NodesChanged));
+        let devices_changed = effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::DeviceChanged { .. } | Effect::SiteChanged));
+        let nodes_changed = effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::NodesChanged));
         let owners_changed = effects.iter().any(affects_owners);
         let site_changed = effects.contains(&Effect::SiteChanged);
-        let changed_commands: Vec<CommandId> =
-            effects.iter().filter_map(|effect| if let Effect::CommandChanged { id } = effect { Some(*id) } else { None }).collect();
+        let changed_commands: Vec<CommandId> = effects
+            .iter()
+            .filter_map(|effect| {
+                if let Effect::CommandChanged { id } = effect {
+                    Some(*id)
+                } else {
+                    None
+                }
+            })
+            .collect();
         if site_changed {
             self.apply_config_to_alarms(effects);
             self.clear_orphaned_owner_alarms(effects);
@@ -208,8 +293,11 @@ impl Machine {
         if owners_changed && !self.is_sessionless() {
             self.update_no_owner_alarms(effects);
         }
-        let reach_changed = effects.iter().any(|effect| matches!(effect, Effect::ReachChanged { .. }));
-        if (owners_changed && self.feature_level() >= FeatureLevel::Three) || (reach_changed && self.feature_level() >= FeatureLevel::Four)
+        let reach_changed = effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::ReachChanged { .. }));
+        if (owners_changed && self.feature_level() >= FeatureLevel::Three)
+            || (reach_changed && self.feature_level() >= FeatureLevel::Four)
         {
             self.update_failover_alarms(effects);
         }
@@ -234,11 +322,26 @@ impl Machine {
 
     fn update_no_owner_alarms(&mut self, effects: &mut Vec<Effect>) {
         self.clear_orphaned_alarms("system/no-keeper/", effects);
-        let segments: Vec<(Name, bool)> =
-            self.site.segments.keys().map(|segment| (segment.clone(), self.stored_ownership(segment.as_str()).owner.is_none())).collect();
+        let segments: Vec<(Name, bool)> = self
+            .site
+            .segments
+            .keys()
+            .map(|segment| {
+                (
+                    segment.clone(),
+                    self.stored_ownership(segment.as_str()).owner.is_none(),
+                )
+            })
+            .collect();
         for (segment, unowned) in segments {
             if let Some(alarm) = id(NO_OWNER, segment.as_str()) {
-                self.set_internal_alarm(&alarm, unowned, priority(&alarm), msg!(segment_has_no_owner, segment), effects);
+                self.set_internal_alarm(
+                    &alarm,
+                    unowned,
+                    priority(&alarm),
+                    msg!(segment_has_no_owner, segment),
+                    effects,
+                );
             }
         }
     }
@@ -262,20 +365,40 @@ impl Machine {
         }
     }
 
-    /// Marks the tag alarms of unowned segments as having bad quality. They keep their condition until a new owner has readings. This
-    /// happens only once the segment's `no-keeper` alarm is active, because segments are briefly unowned when a site starts.
+    /// Marks the tag alarms of unowned segments as having bad quality. They keep their condition
+    /// until a new owner has readings. This happens only once the segment's `no-keeper` alarm is
+    /// active, because segments are briefly unowned when a site starts.
     pub(super) fn mark_unowned_alarms_bad(&mut self, effects: &mut Vec<Effect>) {
         let is_unowned = |segment: &&Name| {
-            let no_owner_alarm = id(NO_OWNER, segment.as_str()).and_then(|alarm| self.alarms.get(&alarm));
-            self.stored_ownership(segment.as_str()).owner.is_none() && no_owner_alarm.is_some_and(|alarm| alarm.condition.is_active())
+            let no_owner_alarm =
+                id(NO_OWNER, segment.as_str()).and_then(|alarm| self.alarms.get(&alarm));
+            self.stored_ownership(segment.as_str()).owner.is_none()
+                && no_owner_alarm.is_some_and(|alarm| alarm.condition.is_active())
         };
-        let unowned: Vec<Name> = self.site.segments.keys().filter(is_unowned).cloned().collect();
+        let unowned: Vec<Name> = self
+            .site
+            .segments
+            .keys()
+            .filter(is_unowned)
+            .cloned()
+            .collect();
         for segment in unowned {
             for alarm in self.tag_alarm_ids(&segment) {
-                let Some(stored) = self.alarm(&alarm).filter(|stored| stored.quality == Quality::Good) else { continue };
+                let Some(stored) = self
+                    .alarm(&alarm)
+                    .filter(|stored| stored.quality == Quality::Good)
+                else {
+                    continue;
+                };
                 // The time must be later than every report of an owner whose clock was ahead.
-                let at = self.time.max(stored.last_report_at.saturating_add(Duration::from_nanos(1)));
-                let report = AlarmReport::Bad { cause: self.stored(msg!(segment_has_no_owner, segment), MESSAGE_LEN_MAX) };
+                let at = self.time.max(
+                    stored
+                        .last_report_at
+                        .saturating_add(Duration::from_nanos(1)),
+                );
+                let report = AlarmReport::Bad {
+                    cause: self.stored(msg!(segment_has_no_owner, segment), MESSAGE_LEN_MAX),
+                };
                 // Reports are never refused.
                 let _ = self.apply_alarm_event(&alarm, Event::Report { at, report }, effects);
             }
@@ -288,8 +411,11 @@ impl Machine {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
         }
-        let quarantined: Vec<(Name, String)> =
-            self.quarantined.iter().map(|(device, quarantine)| (device.clone(), quarantine.reason.clone())).collect();
+        let quarantined: Vec<(Name, String)> = self
+            .quarantined
+            .iter()
+            .map(|(device, quarantine)| (device.clone(), quarantine.reason.clone()))
+            .collect();
         for (device, reason) in quarantined {
             if let Some(alarm) = id(QUARANTINED, device.as_str()) {
                 self.set_internal_alarm(&alarm, true, priority(&alarm), reason, effects);
@@ -298,9 +424,17 @@ impl Machine {
     }
 
     fn raise_if_outcome_unknown(&mut self, command: &CommandId, effects: &mut Vec<Effect>) {
-        let Some(record) = self.commands.get(command).filter(|record| record.state() == CommandState::Unknown) else { return };
+        let Some(record) = self
+            .commands
+            .get(command)
+            .filter(|record| record.state() == CommandState::Unknown)
+        else {
+            return;
+        };
         let text = msg!(outcome_unknown, record.tag);
-        if self.alarms.ids_with_prefix("system/outcome-unknown/").len() >= UNKNOWN_OUTCOME_ALARMS_MAX {
+        if self.alarms.ids_with_prefix("system/outcome-unknown/").len()
+            >= UNKNOWN_OUTCOME_ALARMS_MAX
+        {
             return;
         }
         if let Some(alarm) = id(OUTCOME_UNKNOWN, &command.to_string()) {
@@ -318,24 +452,34 @@ impl Machine {
         self.live_session(node, session)?;
         let name = self.node_name(node);
         if reports.len() > SYSTEM_REPORTS_MAX {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(too_many_system_reports, reports.len(), SYSTEM_REPORTS_MAX)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(too_many_system_reports, reports.len(), SYSTEM_REPORTS_MAX),
+            ));
         }
         for (alarm, _, text) in &reports {
             check_len("the text", text, MESSAGE_LEN_MAX)?;
             let may_report = |kind: &str| {
                 NODE_KINDS.contains(&kind)
-                    || (NODE_KINDS_LEVEL_2.contains(&kind) && self.feature_level >= FeatureLevel::Two)
-                    || (NODE_KINDS_LEVEL_3.contains(&kind) && self.feature_level >= FeatureLevel::Three)
-                    || (NODE_KINDS_LEVEL_4.contains(&kind) && self.feature_level >= FeatureLevel::Four)
+                    || (NODE_KINDS_LEVEL_2.contains(&kind)
+                        && self.feature_level >= FeatureLevel::Two)
+                    || (NODE_KINDS_LEVEL_3.contains(&kind)
+                        && self.feature_level >= FeatureLevel::Three)
+                    || (NODE_KINDS_LEVEL_4.contains(&kind)
+                        && self.feature_level >= FeatureLevel::Four)
             };
-            let is_clock_jump = self.feature_level >= FeatureLevel::Three && parts(alarm) == Some((CLOCK_JUMP, "site"));
+            let is_clock_jump = self.feature_level >= FeatureLevel::Three
+                && parts(alarm) == Some((CLOCK_JUMP, "site"));
             if !is_clock_jump
                 && !self.is_health_alarm(alarm)
                 && self.replaced_voter(alarm).is_none()
                 && !self.is_publisher_alarm(&name, alarm)
                 && !parts(alarm).is_some_and(|(kind, subject)| may_report(kind) && subject == name)
             {
-                return Err(Rejection::new(ErrorCode::BadRequest, msg!(alarm_not_reportable, name, alarm)));
+                return Err(Rejection::new(
+                    ErrorCode::BadRequest,
+                    msg!(alarm_not_reportable, name, alarm),
+                ));
             }
         }
         for (alarm, active, text) in reports {

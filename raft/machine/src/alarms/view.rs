@@ -8,20 +8,28 @@ use labkeeper_model::{AlarmId, Name, TagPath};
 use std::sync::Arc;
 
 impl Machine {
-    /// Returns an alarm; `None` if there is no such alarm. An alarm that has never left the normal state has no occurrence.
+    /// Returns an alarm; `None` if there is no such alarm. An alarm that has never left the normal
+    /// state has no occurrence.
     #[must_use]
     pub fn alarm(&self, id: &AlarmId) -> Option<Arc<Alarm>> {
         let derived = || Some(Arc::new(Alarm::new(self.alarm_rules(id)?.priority)));
         self.alarms.get(id).cloned().or_else(derived)
     }
 
-    /// Returns every alarm, ordered by id: the configured alarms, and the system alarms that have a record. Allocates an id for each.
+    /// Returns every alarm, ordered by id: the configured alarms, and the system alarms that have a
+    /// record. Allocates an id for each.
     #[must_use]
     pub fn alarms(&self) -> Vec<(AlarmId, Arc<Alarm>)> {
-        let mut ids: Vec<AlarmId> = self.configured_alarm_ids().chain(self.alarms.records().keys().cloned()).collect();
+        let mut ids: Vec<AlarmId> = self
+            .configured_alarm_ids()
+            .chain(self.alarms.records().keys().cloned())
+            .collect();
         ids.sort_unstable();
         ids.dedup();
-        ids.into_iter().filter_map(|id| Some((self.alarm(&id)?, id))).map(|(alarm, id)| (id, alarm)).collect()
+        ids.into_iter()
+            .filter_map(|id| Some((self.alarm(&id)?, id)))
+            .map(|(alarm, id)| (id, alarm))
+            .collect()
     }
 
     /// Returns the alarms that have ever left the normal state or are overridden, ordered by id.
@@ -29,7 +37,8 @@ impl Machine {
         self.alarms.records().iter()
     }
 
-    /// Returns the instructions for an operator: the configured ones, or the built-in ones of a system alarm. They are never stored.
+    /// Returns the instructions for an operator: the configured ones, or the built-in ones of a
+    /// system alarm. They are never stored.
     #[must_use]
     pub fn alarm_guidance(&self, id: &AlarmId) -> Option<Guidance> {
         match super::system::parts(id) {
@@ -38,7 +47,9 @@ impl Machine {
                 consequence: "The device is not read, and commands to it expire.".to_owned(),
                 ..Guidance::default()
             }),
-            _ => self.configured_alarm(id).map(|configured| configured.spec.guidance.clone()),
+            _ => self
+                .configured_alarm(id)
+                .map(|configured| configured.spec.guidance.clone()),
         }
     }
 
@@ -50,24 +61,45 @@ impl Machine {
     /// Returns the current floods by area, and then the past floods, newest first.
     pub fn floods(&self) -> impl Iterator<Item = &Flood> {
         let floods = self.alarms.floods();
-        floods.areas.values().filter_map(|area| area.flood.as_ref()).chain(floods.past.iter().rev())
+        floods
+            .areas
+            .values()
+            .filter_map(|area| area.flood.as_ref())
+            .chain(floods.past.iter().rev())
     }
 
     /// Returns the ids of the alarms of a segment's tags, whether or not they have occurred.
     pub(super) fn tag_alarm_ids(&self, segment: &Name) -> Vec<AlarmId> {
-        self.site.tags_of(segment.as_str()).flat_map(|(path, _, tag)| alarm_ids_of_tag(&path, tag)).collect()
+        self.site
+            .tags_of(segment.as_str())
+            .flat_map(|(path, _, tag)| alarm_ids_of_tag(&path, tag))
+            .collect()
     }
 
     /// Returns the ids of all configured alarms, whether or not they have occurred.
     fn configured_alarm_ids(&self) -> impl Iterator<Item = AlarmId> {
-        let tag_alarms = self.site.tags().flat_map(|(path, _, tag)| alarm_ids_of_tag(&path, tag));
-        let comm_faults = self.site.devices.iter().map(|(name, device)| AlarmId::comm_fault(&device.segment, name));
-        let interlocks =
-            self.site.interlocks.keys().flat_map(|name: &Name| [AlarmId::interlock_tripped(name), AlarmId::interlock_defeated(name)]);
+        let tag_alarms = self
+            .site
+            .tags()
+            .flat_map(|(path, _, tag)| alarm_ids_of_tag(&path, tag));
+        let comm_faults = self
+            .site
+            .devices
+            .iter()
+            .map(|(name, device)| AlarmId::comm_fault(&device.segment, name));
+        let interlocks = self.site.interlocks.keys().flat_map(|name: &Name| {
+            [
+                AlarmId::interlock_tripped(name),
+                AlarmId::interlock_defeated(name),
+            ]
+        });
         tag_alarms.chain(comm_faults).chain(interlocks)
     }
 }
 
 fn alarm_ids_of_tag(path: &TagPath, tag: &TagSpec) -> Vec<AlarmId> {
-    tag.alarms.iter().map(|spec| AlarmId::for_tag(path, &spec.name)).collect()
+    tag.alarms
+        .iter()
+        .map(|spec| AlarmId::for_tag(path, &spec.name))
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! Records that the leader replaces a dead voter, from feature level 4 on. The alarm stays active until it is acknowledged.
+//! Records that the leader replaces a dead voter, from feature level 4 on. The alarm stays active
+//! until it is acknowledged.
 
 use super::{AlarmCommand, system};
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
@@ -10,26 +11,51 @@ use labkeeper_model::{AlarmId, NodeId};
 pub(super) const VOTER_REPLACED: &str = "voter-replaced";
 
 impl Machine {
-    /// Returns the leader's report that the vote of `old` goes to `new`. Returns `None` if the leader has no live session.
+    /// Returns the leader's report that the vote of `old` goes to `new`. Returns `None` if the
+    /// leader has no live session.
     #[must_use]
-    pub fn voter_replacement_report(&self, leader: NodeId, old: NodeId, new: NodeId) -> Option<LogCommand> {
+    pub fn voter_replacement_report(
+        &self,
+        leader: NodeId,
+        old: NodeId,
+        new: NodeId,
+    ) -> Option<LogCommand> {
         let session = self.session(leader).filter(|session| session.alive)?.id;
         let (old, new) = (self.node_name(old), self.node_name(new));
         let text = format!("{old} stayed unreachable or far behind, so its vote goes to {new}");
         let reports = vec![(system::id(VOTER_REPLACED, &old)?, true, text)];
-        Some(LogCommand::Alarm(AlarmCommand::ReportSystem { node: leader, session, reports }))
+        Some(LogCommand::Alarm(AlarmCommand::ReportSystem {
+            node: leader,
+            session,
+            reports,
+        }))
     }
 
     /// Returns the name of the member that a `voter-replaced` alarm is about.
     pub(super) fn replaced_voter<'a>(&self, id: &'a AlarmId) -> Option<&'a str> {
         let (kind, name) = system::parts(id)?;
-        (self.feature_level >= FeatureLevel::Four && kind == VOTER_REPLACED && self.node_by_name(name).is_some()).then_some(name)
+        (self.feature_level >= FeatureLevel::Four
+            && kind == VOTER_REPLACED
+            && self.node_by_name(name).is_some())
+        .then_some(name)
     }
 
-    pub(super) fn record_voter_replacement(&mut self, id: &AlarmId, voter: &str, text: String, effects: &mut Vec<Effect>) {
+    pub(super) fn record_voter_replacement(
+        &mut self,
+        id: &AlarmId,
+        voter: &str,
+        text: String,
+        effects: &mut Vec<Effect>,
+    ) {
         // The same text means that the report was retried.
         if self.active_text(id) != Some(text.as_str()) {
-            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "node", target: voter, detail: text.as_str().into(), reason: "" });
+            self.write_audit(AuditEvent {
+                actor: SYSTEM_ACTOR,
+                action: "node",
+                target: voter,
+                detail: text.as_str().into(),
+                reason: "",
+            });
             self.set_system_alarm(id, true, text, effects);
         }
     }

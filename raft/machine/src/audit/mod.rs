@@ -1,8 +1,10 @@
 //! The audit log: who did what, in log order. It is numbered without gaps, and bounded.
 //!
-//! An entry is written for every change that a user or a program requested, and for every change of ownership. An entry is also written for
-//! every rejected setpoint and for every other refused request (`refusal`). From feature level 3 on, an accepted command that fails,
-//! expires or has an unknown outcome gets a second entry. Each entry carries a hash over itself and all earlier entries (`chain`).
+//! An entry is written for every change that a user or a program requested, and for every change of
+//! ownership. An entry is also written for every rejected setpoint and for every other refused
+//! request (`refusal`). From feature level 3 on, an accepted command that fails, expires or has an
+//! unknown outcome gets a second entry. Each entry carries a hash over itself and all earlier
+//! entries (`chain`).
 
 pub mod chain;
 mod refusal;
@@ -19,12 +21,13 @@ use labkeeper_model::{CommandState, ErrorCode, Message, Value, joined, msg};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Maximum number of audit entries; the oldest are dropped first. An entry typically takes about 300 bytes, and at most 3 KB (128 bytes for
-/// the actor, 194 for the target, 2,000 for the detail, 500 for the reason, and 250 each for the values before and after). A full log
-/// therefore takes 4 MB, and at most 35 MB. Each node keeps older entries in its archive.
+/// Maximum number of audit entries; the oldest are dropped first. An entry typically takes about
+/// 300 bytes, and at most 3 KB (128 bytes for the actor, 194 for the target, 2,000 for the detail,
+/// 500 for the reason, and 250 each for the values before and after). A full log therefore takes
+/// 4 MB, and at most 35 MB. Each node keeps older entries in its archive.
 pub const AUDIT_MAX: usize = 10_000;
-/// Maximum length of the values before and after a change, in bytes. A longer value is truncated. It equals the longest text that any tag
-/// accepts.
+/// Maximum length of the values before and after a change, in bytes. A longer value is truncated.
+/// It equals the longest text that any tag accepts.
 pub(crate) const CHANGE_LEN_MAX: usize = 250;
 
 /// The actor of changes that the state machine makes on its own.
@@ -50,8 +53,14 @@ pub(crate) struct AuditIdentity {
 
 impl AuditIdentity {
     pub(crate) fn new(actor: &str, auth_method: &str, from: &str) -> Self {
-        let [actor, auth_method, from] = [actor, auth_method, from].map(|text| truncate(text.to_owned(), ACTOR_LEN_MAX));
-        Self { actor, auth_method, from, credential: None }
+        let [actor, auth_method, from] =
+            [actor, auth_method, from].map(|text| truncate(text.to_owned(), ACTOR_LEN_MAX));
+        Self {
+            actor,
+            auth_method,
+            from,
+            credential: None,
+        }
     }
 }
 
@@ -62,8 +71,9 @@ pub(crate) struct AuditLog {
     last: u64,
     /// The hash that precedes the oldest stored entry.
     anchor: Hash,
-    /// The entries that the latest log entry has displaced, each with the hash that precedes it. One log entry can write more than
-    /// [`AUDIT_MAX`] entries, and the archive needs them all. They are not part of the replicated state.
+    /// The entries that the latest log entry has displaced, each with the hash that precedes it.
+    /// One log entry can write more than [`AUDIT_MAX`] entries, and the archive needs them all.
+    /// They are not part of the replicated state.
     evicted: Vec<(Hash, Arc<AuditEntry>)>,
 }
 
@@ -73,7 +83,8 @@ impl AuditLog {
     }
 
     pub(crate) fn next_number(&self) -> u64 {
-        // The number saturates after 2^64 entries, which takes half a million years at one per microsecond.
+        // The number saturates after 2^64 entries, which takes half a million years at one per
+        // microsecond.
         self.last.saturating_add(1)
     }
 
@@ -82,16 +93,24 @@ impl AuditLog {
         self.anchor
     }
 
-    /// Returns where the hash chain breaks, if it does. Hashes every entry, which takes about 10 ms, so it is meant for startup and tests.
+    /// Returns where the hash chain breaks, if it does. Hashes every entry, which takes about
+    /// 10 ms, so it is meant for startup and tests.
     pub(crate) fn find_chain_break(&self) -> Option<chain::ChainBreak> {
         chain::verify(self.anchor, self.entries.iter().map(|entry| &**entry)).err()
     }
 
     pub(crate) fn push(&mut self, mut entry: AuditEntry) {
-        if self.entries.back().is_some_and(|last| last.log_index != entry.log_index) {
+        if self
+            .entries
+            .back()
+            .is_some_and(|last| last.log_index != entry.log_index)
+        {
             self.evicted.clear();
         }
-        let previous_hash = self.entries.back().map_or(self.anchor, |last| last.hash.unwrap_or(GENESIS));
+        let previous_hash = self
+            .entries
+            .back()
+            .map_or(self.anchor, |last| last.hash.unwrap_or(GENESIS));
         entry.hash = Some(hash_of(&previous_hash, &entry));
         self.last = entry.number;
         self.entries.push_back(Arc::new(entry));
@@ -107,26 +126,45 @@ impl AuditLog {
         }
     }
 
-    /// Restores the audit log from a dump. If the numbers have gaps, only the entries after the last gap are kept.
+    /// Restores the audit log from a dump. If the numbers have gaps, only the entries after the
+    /// last gap are kept.
     pub(crate) fn restore(entries: Vec<Arc<AuditEntry>>, next: u64, anchor: Hash) -> Self {
-        let gapless_from = (1..entries.len()).rev().find(|i| entries[*i].number != entries[i - 1].number.saturating_add(1)).unwrap_or(0);
+        let gapless_from = (1..entries.len())
+            .rev()
+            .find(|i| entries[*i].number != entries[i - 1].number.saturating_add(1))
+            .unwrap_or(0);
         let from = gapless_from.max(entries.len().saturating_sub(AUDIT_MAX));
-        let anchor = from.checked_sub(1).map_or(anchor, |dropped| entries[dropped].hash.unwrap_or(GENESIS));
+        let anchor = from
+            .checked_sub(1)
+            .map_or(anchor, |dropped| entries[dropped].hash.unwrap_or(GENESIS));
         let entries: VecDeque<_> = entries.into_iter().skip(from).collect();
-        let last = entries.back().map_or(next.saturating_sub(1), |entry| entry.number);
-        Self { entries, last, anchor, evicted: Vec::new() }
+        let last = entries
+            .back()
+            .map_or(next.saturating_sub(1), |entry| entry.number);
+        Self {
+            entries,
+            last,
+            anchor,
+            evicted: Vec::new(),
+        }
     }
 }
 
 impl Machine {
-    /// Returns the audit entries after `number`, oldest first, and the hash that precedes them. They include all those of the latest log
-    /// entry.
+    /// Returns the audit entries after `number`, oldest first, and the hash that precedes them.
+    /// They include all those of the latest log entry.
     #[must_use]
     pub fn audit_after(&self, number: u64) -> (Hash, Vec<Arc<AuditEntry>>) {
         let log = &self.audit;
         let mut hash_before = log.evicted.first().map_or(log.anchor, |(hash, _)| *hash);
         let mut entries = Vec::new();
-        for entry in log.evicted.iter().map(|(_, entry)| entry).chain(&log.entries).rev() {
+        for entry in log
+            .evicted
+            .iter()
+            .map(|(_, entry)| entry)
+            .chain(&log.entries)
+            .rev()
+        {
             if entry.number <= number {
                 hash_before = entry.hash.unwrap_or(GENESIS);
                 break;
@@ -137,9 +175,14 @@ impl Machine {
         (hash_before, entries)
     }
 
-    /// Runs `operation` so that each audit entry under this actor's name records how the actor authenticated. Follow-up entries that the
-    /// state machine writes under another name do not record it.
-    pub(crate) fn with_audit_identity<T>(&mut self, identity: AuditIdentity, operation: impl FnOnce(&mut Self) -> T) -> T {
+    /// Runs `operation` so that each audit entry under this actor's name records how the actor
+    /// authenticated. Follow-up entries that the state machine writes under another name do not
+    /// record it.
+    pub(crate) fn with_audit_identity<T>(
+        &mut self,
+        identity: AuditIdentity,
+        operation: impl FnOnce(&mut Self) -> T,
+    ) -> T {
         self.audit_identity = Some(identity);
         let outcome = operation(self);
         self.audit_identity = None;
@@ -154,38 +197,90 @@ impl Machine {
 
     /// Writes an audit entry for a change, with the values before and after it.
     pub(crate) fn audit_change(&mut self, event: AuditEvent<'_>, before: &str, after: &str) {
-        let (before, after) = (truncate(before.to_owned(), CHANGE_LEN_MAX), truncate(after.to_owned(), CHANGE_LEN_MAX));
+        let (before, after) = (
+            truncate(before.to_owned(), CHANGE_LEN_MAX),
+            truncate(after.to_owned(), CHANGE_LEN_MAX),
+        );
         let entry = self.new_audit_entry(event);
-        self.push_audit_entry(AuditEntry { before, after, ..entry });
+        self.push_audit_entry(AuditEntry {
+            before,
+            after,
+            ..entry
+        });
     }
 
     /// Writes an audit entry for a refused request.
     pub(crate) fn audit_refusal(&mut self, event: AuditEvent<'_>, code: ErrorCode) {
         let entry = self.new_audit_entry(event);
-        self.push_audit_entry(AuditEntry { refused: Some(code), ..entry });
+        self.push_audit_entry(AuditEntry {
+            refused: Some(code),
+            ..entry
+        });
     }
 
-    /// Writes an audit entry for a tag command that was accepted or rejected. `before` is the setpoint that it replaces.
-    pub(crate) fn audit_command(&mut self, record: &TagCommand, before: Option<&Value>, detail: Message) {
-        let event =
-            AuditEvent { actor: &record.actor, action: record.kind.as_str(), target: record.tag.as_str(), detail, reason: &record.reason };
-        let format_value = |value: Option<&Value>| value.map_or(String::new(), |value| truncate(crate::text::value(value), CHANGE_LEN_MAX));
+    /// Writes an audit entry for a tag command that was accepted or rejected. `before` is the
+    /// setpoint that it replaces.
+    pub(crate) fn audit_command(
+        &mut self,
+        record: &TagCommand,
+        before: Option<&Value>,
+        detail: Message,
+    ) {
+        let event = AuditEvent {
+            actor: &record.actor,
+            action: record.kind.as_str(),
+            target: record.tag.as_str(),
+            detail,
+            reason: &record.reason,
+        };
+        let format_value = |value: Option<&Value>| {
+            value.map_or(String::new(), |value| {
+                truncate(crate::text::value(value), CHANGE_LEN_MAX)
+            })
+        };
         let (before, after) = (format_value(before), format_value(record.accepted.as_ref()));
         let refused = record.error.as_ref().map(|error| error.0);
         let entry = self.new_audit_entry(event);
-        self.push_audit_entry(AuditEntry { command_id: Some(record.id), refused, before, after, ..entry });
+        self.push_audit_entry(AuditEntry {
+            command_id: Some(record.id),
+            refused,
+            before,
+            after,
+            ..entry
+        });
     }
 
-    /// Records that an accepted command did not succeed. The entry is not marked as refused, because the device may have been written.
+    /// Records that an accepted command did not succeed. The entry is not marked as refused,
+    /// because the device may have been written.
     pub(crate) fn audit_outcome(&mut self, record: &TagCommand) {
         let state = record.state();
-        let is_failure = matches!(state, CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired | CommandState::Unknown);
+        let is_failure = matches!(
+            state,
+            CommandState::Failed
+                | CommandState::VerifyFailed
+                | CommandState::Expired
+                | CommandState::Unknown
+        );
         if !is_failure || self.feature_level() < FeatureLevel::Three {
             return;
         }
-        let value = truncate(crate::text::value(record.accepted.as_ref().unwrap_or(&record.requested)), CHANGE_LEN_MAX);
-        let cause = record.error.as_ref().map(|(code, message)| joined!(": ", code, " ", message)).unwrap_or_default();
-        let detail = msg!(command_outcome, state, record.kind.as_str(), value, record.actor, cause);
+        let value = truncate(
+            crate::text::value(record.accepted.as_ref().unwrap_or(&record.requested)),
+            CHANGE_LEN_MAX,
+        );
+        let cause = record
+            .error
+            .as_ref()
+            .map(|(code, message)| joined!(": ", code, " ", message))
+            .unwrap_or_default();
+        let detail = msg!(
+            command_outcome,
+            state,
+            record.kind.as_str(),
+            value,
+            record.actor,
+            cause
+        );
         let entry = self.new_audit_entry(AuditEvent {
             actor: SYSTEM_ACTOR,
             action: "outcome",
@@ -193,12 +288,21 @@ impl Machine {
             detail,
             reason: &record.reason,
         });
-        self.push_audit_entry(AuditEntry { command_id: Some(record.id), after: state.as_str().to_owned(), ..entry });
+        self.push_audit_entry(AuditEntry {
+            command_id: Some(record.id),
+            after: state.as_str().to_owned(),
+            ..entry
+        });
     }
 
     fn new_audit_entry(&self, event: AuditEvent<'_>) -> AuditEntry {
-        let identity = self.audit_identity.as_ref().filter(|identity| identity.actor == event.actor);
-        let (auth_method, from) = identity.map(|identity| (identity.auth_method.clone(), identity.from.clone())).unwrap_or_default();
+        let identity = self
+            .audit_identity
+            .as_ref()
+            .filter(|identity| identity.actor == event.actor);
+        let (auth_method, from) = identity
+            .map(|identity| (identity.auth_method.clone(), identity.from.clone()))
+            .unwrap_or_default();
         AuditEntry {
             number: self.audit.next_number(),
             log_index: self.applied,
@@ -220,8 +324,12 @@ impl Machine {
 
     fn push_audit_entry(&mut self, entry: AuditEntry) {
         let previous_number = self.audit.entries().next_back().map(|last| last.number);
-        let gapless = previous_number.is_none_or(|previous_number| entry.number == previous_number.saturating_add(1));
-        self.violation_log.check(gapless, Invariant::AuditGapless, self.applied, || format!("{previous_number:?}, then {}", entry.number));
+        let gapless = previous_number
+            .is_none_or(|previous_number| entry.number == previous_number.saturating_add(1));
+        self.violation_log
+            .check(gapless, Invariant::AuditGapless, self.applied, || {
+                format!("{previous_number:?}, then {}", entry.number)
+            });
         self.audit.push(entry);
     }
 }
@@ -233,7 +341,13 @@ mod tests {
     fn machine_with(entries: usize) -> Machine {
         let mut machine = Machine::new();
         for _ in 0..entries {
-            machine.write_audit(AuditEvent { actor: "ann", action: "site", target: "site", detail: Message::default(), reason: "" });
+            machine.write_audit(AuditEvent {
+                actor: "ann",
+                action: "site",
+                target: "site",
+                detail: Message::default(),
+                reason: "",
+            });
         }
         machine
     }
@@ -245,7 +359,11 @@ mod tests {
         assert_eq!(numbers.len(), AUDIT_MAX);
         assert_eq!((numbers.first(), numbers.last()), (Some(&6), Some(&10_005)));
         assert_eq!(machine.audit.next_number(), 10_006);
-        assert_eq!(machine.audit.find_chain_break(), None, "the chain starts after the dropped entries");
+        assert_eq!(
+            machine.audit.find_chain_break(),
+            None,
+            "the chain starts after the dropped entries"
+        );
         assert_ne!(machine.audit.anchor(), GENESIS);
     }
 
@@ -254,8 +372,20 @@ mod tests {
         let mut entries: Vec<_> = machine_with(5).audit().cloned().collect();
         entries.remove(2);
         let audit = AuditLog::restore(entries, 99, GENESIS);
-        assert_eq!(audit.find_chain_break().map(|chain_break| chain_break.number), Some(4), "the gap still breaks the chain");
-        assert_eq!(audit.entries().map(|entry| entry.number).collect::<Vec<_>>(), [4, 5]);
+        assert_eq!(
+            audit
+                .find_chain_break()
+                .map(|chain_break| chain_break.number),
+            Some(4),
+            "the gap still breaks the chain"
+        );
+        assert_eq!(
+            audit
+                .entries()
+                .map(|entry| entry.number)
+                .collect::<Vec<_>>(),
+            [4, 5]
+        );
         assert_eq!(audit.next_number(), 6);
         assert_eq!(AuditLog::restore(vec![], 42, GENESIS).next_number(), 42);
         assert_eq!(AuditLog::restore(vec![], 0, GENESIS).next_number(), 1);
@@ -268,7 +398,17 @@ mod tests {
         assert_eq!((hash_before, entries.len()), (GENESIS, AUDIT_MAX + 5));
         assert_eq!(Some(machine.audit_after(2).0), entries[1].hash);
         machine.applied += 1;
-        machine.write_audit(AuditEvent { actor: "ann", action: "site", target: "site", detail: Message::default(), reason: "" });
-        assert_eq!(machine.audit_after(0).1.len(), AUDIT_MAX + 1, "the next log entry releases them");
+        machine.write_audit(AuditEvent {
+            actor: "ann",
+            action: "site",
+            target: "site",
+            detail: Message::default(),
+            reason: "",
+        });
+        assert_eq!(
+            machine.audit_after(0).1.len(),
+            AUDIT_MAX + 1,
+            "the next log entry releases them"
+        );
     }
 }

@@ -1,8 +1,9 @@
 //! Writes audit entries for refused requests: who tried what, and why it was refused.
 //!
-//! Refusals are audited in this one place for all operations, so that no operation can omit the audit entry. Automatic commands are not
-//! audited. These are owners' reports, session commands, and a program's renewal of a control lock. A setpoint that fails validation is
-//! stored as a command, and audited with that command.
+//! Refusals are audited in this one place for all operations, so that no operation can omit the
+//! audit entry. Automatic commands are not audited. These are owners' reports, session commands,
+//! and a program's renewal of a control lock. A setpoint that fails validation is stored as a
+//! command, and audited with that command.
 
 use super::AuditEvent;
 use crate::access::RefusedRequest;
@@ -11,8 +12,8 @@ use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, truncate};
 use crate::{AlarmOp, ClientRequest, ControlOp, InterlockOp, Machine, Operation};
 use labkeeper_model::{ErrorCode, joined};
 
-/// Maximum length of a target, in bytes. It equals the maximum length of a tag path. The limit is needed because a refused request can name
-/// any target.
+/// Maximum length of a target, in bytes. It equals the maximum length of a tag path. The limit is
+/// needed because a refused request can name any target.
 pub(crate) const TARGET_LEN_MAX: usize = 194;
 
 /// A request, summarized for the audit log in case it is refused.
@@ -28,9 +29,17 @@ impl RequestSummary {
     /// Summarizes a request; `None` if its refusal is not audited.
     pub(crate) fn from_request(request: &ClientRequest) -> Option<Self> {
         let (action, target, verb) = audit_fields(&request.operation)?;
-        let (actor, reason) =
-            (truncate(request.origin.actor.clone(), ACTOR_LEN_MAX), truncate(request.origin.reason.clone(), REASON_LEN_MAX));
-        Some(Self { actor, action, target: truncate(target, TARGET_LEN_MAX), verb, reason })
+        let (actor, reason) = (
+            truncate(request.origin.actor.clone(), ACTOR_LEN_MAX),
+            truncate(request.origin.reason.clone(), REASON_LEN_MAX),
+        );
+        Some(Self {
+            actor,
+            action,
+            target: truncate(target, TARGET_LEN_MAX),
+            verb,
+            reason,
+        })
     }
 }
 
@@ -53,19 +62,41 @@ fn audit_fields(operation: &Operation) -> Option<(&'static str, String, &'static
         Operation::Control(scope, ControlOp::Ask) => ("control", scope.to_string(), "ask"),
         Operation::Control(scope, ControlOp::Break) => ("control", scope.to_string(), "break"),
         Operation::Interlock(name, InterlockOp::Reset) => ("interlock", name.to_string(), "reset"),
-        Operation::Interlock(name, InterlockOp::Defeat { .. }) => ("interlock", name.to_string(), "defeat"),
-        Operation::Interlock(name, InterlockOp::EndDefeat) => ("interlock", name.to_string(), "end the defeat"),
-        Operation::ChangeDocument(change) => {
-            (change.kind.as_str(), change.target(), if change.content.is_some() { "save" } else { "delete" })
+        Operation::Interlock(name, InterlockOp::Defeat { .. }) => {
+            ("interlock", name.to_string(), "defeat")
         }
+        Operation::Interlock(name, InterlockOp::EndDefeat) => {
+            ("interlock", name.to_string(), "end the defeat")
+        }
+        Operation::ChangeDocument(change) => (
+            change.kind.as_str(),
+            change.target(),
+            if change.content.is_some() {
+                "save"
+            } else {
+                "delete"
+            },
+        ),
         Operation::StartRestore(request) => ("preset", request.audit_target(), "restore"),
         Operation::CancelRestore { id } => ("preset", format!("restore {id}"), "cancel"),
-        Operation::ResolveOutage { work, resume } => ("outage", work.audit_target(), if *resume { "resume" } else { "end" }),
+        Operation::ResolveOutage { work, resume } => (
+            "outage",
+            work.audit_target(),
+            if *resume { "resume" } else { "end" },
+        ),
         Operation::TestRoute { route } => ("notify", route.to_string(), "test"),
-        Operation::AppendRun(append) => ("program", format!("device/{}", append.device), "append to the run journal"),
+        Operation::AppendRun(append) => (
+            "program",
+            format!("device/{}", append.device),
+            "append to the run journal",
+        ),
         Operation::Run(operation) => operation.audit_fields(),
         Operation::ApplySite { .. } => ("site", "site".to_owned(), "apply"),
-        Operation::SetDraining { node, draining } => ("drain", format!("node {node}"), if *draining { "drain" } else { "undrain" }),
+        Operation::SetDraining { node, draining } => (
+            "drain",
+            format!("node {node}"),
+            if *draining { "drain" } else { "undrain" },
+        ),
         Operation::SetAllowedVoters { .. } => ("node", "site".to_owned(), "choose the voters"),
         Operation::RemoveNode { id } => ("node", format!("node {id}"), "remove"),
         Operation::RaiseFeatureLevel { .. } => ("level", "site".to_owned(), "raise"),
@@ -90,14 +121,49 @@ const fn alarm_verb(op: AlarmOp) -> &'static str {
 impl Machine {
     /// Counts a request that failed authentication among the refusals of unauthenticated clients.
     pub(crate) fn audit_unauthenticated(&mut self, request: &ClientRequest, code: ErrorCode) {
-        let Some((_, target, verb)) = audit_fields(&request.operation) else { return };
-        let (actor, from) = (request.origin.actor.clone(), request.caller.as_ref().map(|caller| caller.from.clone()).unwrap_or_default());
-        self.count_refusal(&RefusedRequest { actor, auth_method: String::new(), from, call: format!("{verb} {target}"), code, count: 1 });
+        let Some((_, target, verb)) = audit_fields(&request.operation) else {
+            return;
+        };
+        let (actor, from) = (
+            request.origin.actor.clone(),
+            request
+                .caller
+                .as_ref()
+                .map(|caller| caller.from.clone())
+                .unwrap_or_default(),
+        );
+        self.count_refusal(&RefusedRequest {
+            actor,
+            auth_method: String::new(),
+            from,
+            call: format!("{verb} {target}"),
+            code,
+            count: 1,
+        });
     }
 
     /// Writes an audit entry that says why a request was refused.
-    pub(crate) fn audit_refused_request(&mut self, summary: &RequestSummary, rejection: &Rejection) {
-        let RequestSummary { actor, action, target, verb, reason } = summary;
-        self.audit_refusal(AuditEvent { actor, action, target, detail: joined!(verb, ": ", rejection.message), reason }, rejection.code);
+    pub(crate) fn audit_refused_request(
+        &mut self,
+        summary: &RequestSummary,
+        rejection: &Rejection,
+    ) {
+        let RequestSummary {
+            actor,
+            action,
+            target,
+            verb,
+            reason,
+        } = summary;
+        self.audit_refusal(
+            AuditEvent {
+                actor,
+                action,
+                target,
+                detail: joined!(verb, ": ", rejection.message),
+                reason,
+            },
+            rejection.code,
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The administrator's choice of the nodes that may vote, from feature level 4 on. The Raft layer picks the voters among them.
+//! The administrator's choice of the nodes that may vote, from feature level 4 on. The Raft layer
+//! picks the voters among them.
 //!
 //! The choice consists of names, so it also applies to a node that replaces another or rejoins.
 
@@ -25,30 +26,68 @@ impl Machine {
         &self.allowed_voters
     }
 
-    /// Returns the nodes that may not vote. A choice excludes no node once all of its nodes have left the site.
+    /// Returns the nodes that may not vote. A choice excludes no node once all of its nodes have
+    /// left the site.
     #[must_use]
     pub fn excluded_from_voting(&self) -> BTreeSet<NodeId> {
-        let successors: BTreeSet<String> = self.allowed_voters.iter().map(|name| temporary_name(name.as_str())).collect();
-        let is_allowed = |name: &Name| self.allowed_voters.contains(name) || successors.contains(name.as_str());
+        let successors: BTreeSet<String> = self
+            .allowed_voters
+            .iter()
+            .map(|name| temporary_name(name.as_str()))
+            .collect();
+        let is_allowed =
+            |name: &Name| self.allowed_voters.contains(name) || successors.contains(name.as_str());
         if !self.nodes.values().any(|node| is_allowed(&node.name)) {
             return BTreeSet::new();
         }
-        self.nodes.iter().filter(|(_, node)| !is_allowed(&node.name)).map(|(id, _)| *id).collect()
+        self.nodes
+            .iter()
+            .filter(|(_, node)| !is_allowed(&node.name))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
-    pub(crate) fn set_allowed_voters(&mut self, nodes: BTreeSet<Name>, actor: &str, reason: &str) -> Result<Reply, Rejection> {
+    pub(crate) fn set_allowed_voters(
+        &mut self,
+        nodes: BTreeSet<Name>,
+        actor: &str,
+        reason: &str,
+    ) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if self.feature_level < FeatureLevel::Four {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(voters_need_level_4)));
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(voters_need_level_4),
+            ));
         }
-        if let Some(name) = nodes.iter().find(|name| self.node_by_name(name.as_str()).is_none()) {
-            return Err(Rejection::new(ErrorCode::UnknownNode, msg!(unknown_node, name)));
+        if let Some(name) = nodes
+            .iter()
+            .find(|name| self.node_by_name(name.as_str()).is_none())
+        {
+            return Err(Rejection::new(
+                ErrorCode::UnknownNode,
+                msg!(unknown_node, name),
+            ));
         }
         if nodes != self.allowed_voters {
-            let names = nodes.iter().map(Name::as_str).collect::<Vec<_>>().join(", ");
-            let detail = if nodes.is_empty() { msg!(all_nodes_may_vote) } else { msg!(only_these_nodes_may_vote, names) };
-            self.write_audit(AuditEvent { actor, action: "node", target: "site", detail: self.stored(detail, MESSAGE_LEN_MAX), reason });
+            let names = nodes
+                .iter()
+                .map(Name::as_str)
+                .collect::<Vec<_>>()
+                .join(", ");
+            let detail = if nodes.is_empty() {
+                msg!(all_nodes_may_vote)
+            } else {
+                msg!(only_these_nodes_may_vote, names)
+            };
+            self.write_audit(AuditEvent {
+                actor,
+                action: "node",
+                target: "site",
+                detail: self.stored(detail, MESSAGE_LEN_MAX),
+                reason,
+            });
             self.allowed_voters = nodes;
         }
         Ok(Reply::Done)

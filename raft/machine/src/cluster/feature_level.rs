@@ -1,4 +1,5 @@
-//! The feature level: a number in the state that determines which commands and fields exist, and what they do.
+//! The feature level: a number in the state that determines which commands and fields exist, and
+//! what they do.
 //!
 //! ```text
 //!   initialized by 0.1 ──► level 1 ──┐
@@ -7,10 +8,12 @@
 //!   initialized by this version ───────────────────────────────────────────────────────────────► level 4
 //! ```
 //!
-//! Every version that supports a feature level can run a site at that level. So anything that an earlier version could not decode, or would
-//! apply differently, is enabled only from a later level on. This covers a new command, a new field or value in a stored record, and any
-//! change to how [`Machine::apply`] handles existing input. Changes of the last kind check [`Machine::feature_level`]. The others are
-//! enforced during encoding (`codec/levels.rs` in the parent crate).
+//! Every version that supports a feature level can run a site at that level. So anything that an
+//! earlier version could not decode, or would apply differently, is enabled only from a later level
+//! on. This covers a new command, a new field or value in a stored record, and any change to how
+//! [`Machine::apply`] handles existing input. Changes of the last kind check
+//! [`Machine::feature_level`]. The others are enforced during encoding (`codec/levels.rs` in the
+//! parent crate).
 
 use crate::Machine;
 use crate::audit::AuditEvent;
@@ -62,15 +65,17 @@ impl fmt::Display for FeatureLevel {
 }
 
 impl Machine {
-    /// Returns the site's feature level. If a version after 0.1 handles an existing command differently, it must do so only from some level
-    /// on: check `self.feature_level() >= FeatureLevel::Two`.
+    /// Returns the site's feature level. If a version after 0.1 handles an existing command
+    /// differently, it must do so only from some level on: check
+    /// `self.feature_level() >= FeatureLevel::Two`.
     #[must_use]
     pub const fn feature_level(&self) -> FeatureLevel {
         self.feature_level
     }
 
-    /// Raises the feature level. `members` are the nodes that have confirmed their support and recorded it in their data directories. They
-    /// must match the current nodes, because a node that was admitted since was not asked and might not support the level.
+    /// Raises the feature level. `members` are the nodes that have confirmed their support and
+    /// recorded it in their data directories. They must match the current nodes, because a node
+    /// that was admitted since was not asked and might not support the level.
     pub(crate) fn raise_feature_level(
         &mut self,
         level: FeatureLevel,
@@ -83,17 +88,31 @@ impl Machine {
             return Ok(Reply::Done);
         }
         if !self.nodes.keys().eq(members) {
-            return Err(Rejection::new(ErrorCode::MembershipChanging, msg!(members_changed)));
+            return Err(Rejection::new(
+                ErrorCode::MembershipChanging,
+                msg!(members_changed),
+            ));
         }
         let detail = joined!(self.feature_level, " -> ", level);
-        self.write_audit(AuditEvent { actor, action: "level", target: "site", detail, reason: "" });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "level",
+            target: "site",
+            detail,
+            reason: "",
+        });
         self.feature_level = level;
         effects.push(Effect::NodesChanged);
         Ok(Reply::Done)
     }
 
-    /// Rejects a node whose version does not support the site's feature level, because its state would diverge.
-    pub(crate) fn check_level_supported(&self, name: &str, newest: FeatureLevel) -> Result<(), Rejection> {
+    /// Rejects a node whose version does not support the site's feature level, because its state
+    /// would diverge.
+    pub(crate) fn check_level_supported(
+        &self,
+        name: &str,
+        newest: FeatureLevel,
+    ) -> Result<(), Rejection> {
         if newest >= self.feature_level {
             return Ok(());
         }

@@ -1,4 +1,5 @@
-//! The state of the cluster itself: its nodes, keys, feature level and time, and its recovery from a backup.
+//! The state of the cluster itself: its nodes, keys, feature level and time, and its recovery from
+//! a backup.
 
 pub mod allowed_voters;
 pub(crate) mod feature_level;

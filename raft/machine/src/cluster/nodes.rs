@@ -1,11 +1,12 @@
 //! Site membership: initializes the site, and admits, updates and removes nodes.
 //!
-//! A node's id is the index of the entry that admitted it. Indexes only grow, so an id is never reused. The commands of one entry share its
-//! index. Therefore only the first admission in an entry succeeds, and an entry cannot remove the node that it admitted. In both cases the
+//! A node's id is the index of the entry that admitted it. Indexes only grow, so an id is never
+//! reused. The commands of one entry share its index. Therefore only the first admission in an
+//! entry succeeds, and an entry cannot remove the node that it admitted. In both cases the
 //! rejection asks the client to retry.
 //!
-//! A node is identified by its instance, a random id in its data directory. A node that has lost its disk is therefore a different node,
-//! and needs a different name until the old one is removed.
+//! A node is identified by its instance, a random id in its data directory. A node that has lost
+//! its disk is therefore a different node, and needs a different name until the old one is removed.
 //!
 //! Voters and learners are not tracked here. The Raft layer manages its own membership.
 
@@ -20,14 +21,16 @@ use labkeeper_model::{ErrorCode, Message, Name, NodeId, joined, msg};
 
 /// The id of the node that initializes a site.
 const FIRST_NODE: NodeId = NodeId(1);
-/// Maximum number of nodes in a site. It is nine times the design target of seven nodes. The limit reveals a host that keeps joining in a
-/// loop.
+/// Maximum number of nodes in a site. It is nine times the design target of seven nodes. The limit
+/// reveals a host that keeps joining in a loop.
 pub const NODES_MAX: usize = 64;
-/// Maximum length of a node's address, in bytes. A host name has at most 253, and a URL adds the scheme and the port.
+/// Maximum length of a node's address, in bytes. A host name has at most 253, and a URL adds the
+/// scheme and the port.
 const ADDRESS_LEN_MAX: usize = 300;
 /// Maximum number of segments that a node lists. A node that reaches more should use `*`.
 const REACH_MAX: usize = 1_000;
-/// Maximum number of driver digests that a node lists. It allows for twenty versions of fifty drivers, which take 34 kB.
+/// Maximum number of driver digests that a node lists. It allows for twenty versions of fifty
+/// drivers, which take 34 kB.
 pub const DRIVER_DIGESTS_MAX: usize = 1_000;
 
 impl Machine {
@@ -39,20 +42,36 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         if self.site_id.is_some() {
-            return Err(Rejection::new(ErrorCode::AlreadyInitialised, msg!(already_initialized)));
+            return Err(Rejection::new(
+                ErrorCode::AlreadyInitialised,
+                msg!(already_initialized),
+            ));
         }
         check_node(&node)?;
         self.site_id = Some(site_id);
         self.feature_level = level;
-        self.audit_node(&node, node.name.as_str(), msg!(site_initialized, FIRST_NODE));
+        self.audit_node(
+            &node,
+            node.name.as_str(),
+            msg!(site_initialized, FIRST_NODE),
+        );
         self.put_node(FIRST_NODE, node, effects);
         Ok(Reply::Node(FIRST_NODE))
     }
 
-    pub(crate) fn admit_node(&mut self, node: NodeInfo, level: FeatureLevel, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn admit_node(
+        &mut self,
+        node: NodeInfo,
+        level: FeatureLevel,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         check_node(&node)?;
         self.check_level_supported(node.name.as_str(), level)?;
-        let existing_id = self.nodes.iter().find(|(_, existing)| existing.instance == node.instance).map(|(id, _)| *id);
+        let existing_id = self
+            .nodes
+            .iter()
+            .find(|(_, existing)| existing.instance == node.instance)
+            .map(|(id, _)| *id);
         self.check_name(&node, existing_id)?;
         if let Some(id) = existing_id {
             self.change_node(id, node, effects);
@@ -60,17 +79,28 @@ impl Machine {
         }
         let id = self.applied;
         if id <= FIRST_NODE.0 || self.nodes.contains_key(&NodeId(id)) {
-            return Err(Rejection::new(ErrorCode::MembershipChanging, msg!(entry_admitted_other_node, id)));
+            return Err(Rejection::new(
+                ErrorCode::MembershipChanging,
+                msg!(entry_admitted_other_node, id),
+            ));
         }
         if self.nodes.len() >= NODES_MAX {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(too_many_nodes, NODES_MAX)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(too_many_nodes, NODES_MAX),
+            ));
         }
         self.audit_node(&node, node.name.as_str(), msg!(node_admitted, id));
         self.put_node(NodeId(id), node, effects);
         Ok(Reply::Node(NodeId(id)))
     }
 
-    pub(crate) fn update_node(&mut self, id: NodeId, node: NodeInfo, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn update_node(
+        &mut self,
+        id: NodeId,
+        node: NodeInfo,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         check_node(&node)?;
         let existing = self.nodes.get(&id).ok_or_else(|| unknown_node(id))?;
         if existing.instance != node.instance {
@@ -82,11 +112,19 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(crate) fn remove_node(&mut self, id: NodeId, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn remove_node(
+        &mut self,
+        id: NodeId,
+        actor: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         let node = self.nodes.get(&id).ok_or_else(|| unknown_node(id))?;
         if self.nodes.len() == 1 {
-            return Err(Rejection::new(ErrorCode::LastVoter, msg!(only_node, node.name)));
+            return Err(Rejection::new(
+                ErrorCode::LastVoter,
+                msg!(only_node, node.name),
+            ));
         }
         if id == NodeId(self.applied) {
             let message = msg!(node_just_admitted, node.name);
@@ -100,7 +138,8 @@ impl Machine {
         for reports in self.reach_reports.values_mut() {
             reports.remove(&id);
         }
-        // A live session stays until it ends or expires, because the process may still be controlling its segments.
+        // A live session stays until it ends or expires, because the process may still be
+        // controlling its segments.
         if self.sessions.get(&id).is_some_and(|session| !session.alive) {
             self.sessions.remove(&id);
         }
@@ -109,7 +148,8 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Returns a Python driver that a segment needs and a node lacks. Drivers with a host link run on another computer and do not count.
+    /// Returns a Python driver that a segment needs and a node lacks. Drivers with a host link run
+    /// on another computer and do not count.
     #[must_use]
     pub fn missing_driver(&self, node: NodeId, segment: &str) -> Option<&PythonOptions> {
         missing_driver(&self.site, self.nodes.get(&node)?, segment)
@@ -117,7 +157,9 @@ impl Machine {
 
     /// Stores the information that a node publishes about itself. Does nothing if it is unchanged.
     fn change_node(&mut self, id: NodeId, node: NodeInfo, effects: &mut Vec<Effect>) {
-        let Some(existing) = self.nodes.get(&id).filter(|existing| **existing != node) else { return };
+        let Some(existing) = self.nodes.get(&id).filter(|existing| **existing != node) else {
+            return;
+        };
         let detail = describe_changes(existing, &node);
         self.audit_node(&node, node.name.as_str(), detail);
         self.put_node(id, node, effects);
@@ -130,14 +172,26 @@ impl Machine {
     }
 
     fn audit_node(&mut self, node: &NodeInfo, actor: &str, detail: Message) {
-        self.write_audit(AuditEvent { actor, action: "node", target: node.name.as_str(), detail, reason: "" });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "node",
+            target: node.name.as_str(),
+            detail,
+            reason: "",
+        });
     }
 
     /// Rejects the name if a node other than `own_id` already has it.
     fn check_name(&self, node: &NodeInfo, own_id: Option<NodeId>) -> Result<(), Rejection> {
-        match self.node_by_name(node.name.as_str()).filter(|(id, _)| Some(*id) != own_id) {
+        match self
+            .node_by_name(node.name.as_str())
+            .filter(|(id, _)| Some(*id) != own_id)
+        {
             None => Ok(()),
-            Some((id, _)) => Err(Rejection::new(ErrorCode::DuplicateNodeName, msg!(node_name_taken, id, node.name))),
+            Some((id, _)) => Err(Rejection::new(
+                ErrorCode::DuplicateNodeName,
+                msg!(node_name_taken, id, node.name),
+            )),
         }
     }
 }
@@ -150,21 +204,42 @@ pub(crate) fn unknown_node(id: NodeId) -> Rejection {
 fn check_node(node: &NodeInfo) -> Result<(), Rejection> {
     for (label, address) in [("the gRPC address", &node.grpc), ("the URL", &node.http)] {
         if address.is_empty() {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(node_address_empty, label, node.name)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(node_address_empty, label, node.name),
+            ));
         }
         check_len(label, address, ADDRESS_LEN_MAX)?;
     }
-    if node.driver_digests.len() > DRIVER_DIGESTS_MAX || !node.driver_digests.iter().all(|digest| PythonOptions::is_digest(digest)) {
-        return Err(Rejection::new(ErrorCode::BadRequest, msg!(invalid_driver_digests, node.name, DRIVER_DIGESTS_MAX)));
+    if node.driver_digests.len() > DRIVER_DIGESTS_MAX
+        || !node
+            .driver_digests
+            .iter()
+            .all(|digest| PythonOptions::is_digest(digest))
+    {
+        return Err(Rejection::new(
+            ErrorCode::BadRequest,
+            msg!(invalid_driver_digests, node.name, DRIVER_DIGESTS_MAX),
+        ));
     }
     if node.reach.len() > REACH_MAX {
-        return Err(Rejection::new(ErrorCode::BadRequest, msg!(reach_too_long, node.name, REACH_MAX)));
+        return Err(Rejection::new(
+            ErrorCode::BadRequest,
+            msg!(reach_too_long, node.name, REACH_MAX),
+        ));
     }
-    match node.reach.iter().find(|segment| *segment != "*" && Name::new(segment).is_err()) {
+    match node
+        .reach
+        .iter()
+        .find(|segment| *segment != "*" && Name::new(segment).is_err())
+    {
         None => Ok(()),
         Some(segment) => {
             let segment = quoted(&truncate(segment.clone(), 100));
-            Err(Rejection::new(ErrorCode::BadRequest, msg!(invalid_reach, node.name, segment)))
+            Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(invalid_reach, node.name, segment),
+            ))
         }
     }
 }
@@ -179,15 +254,39 @@ fn describe_changes(old: &NodeInfo, new: &NodeInfo) -> Message {
         ("reach", &old_reach, &new_reach),
     ];
     let changed = fields.into_iter().filter(|(_, old, new)| old != new);
-    let drivers = [("installed", new, old), ("removed", old, new)].into_iter().filter_map(|(change, present_in, absent_from)| {
-        let mut digests = present_in.driver_digests.difference(&absent_from.driver_digests);
-        let (first, more) = (digests.next()?, digests.count());
-        Some(if more == 0 { msg!(driver_code_changed, change, first) } else { msg!(more_driver_code_changed, change, first, more) })
-    });
-    Message::join(changed.map(|(label, old, new)| joined!(label, ": ", old, " -> ", new)).chain(drivers), "; ")
+    let drivers = [("installed", new, old), ("removed", old, new)]
+        .into_iter()
+        .filter_map(|(change, present_in, absent_from)| {
+            let mut digests = present_in
+                .driver_digests
+                .difference(&absent_from.driver_digests);
+            let (first, more) = (digests.next()?, digests.count());
+            Some(if more == 0 {
+                msg!(driver_code_changed, change, first)
+            } else {
+                msg!(more_driver_code_changed, change, first, more)
+            })
+        });
+    Message::join(
+        changed
+            .map(|(label, old, new)| joined!(label, ": ", old, " -> ", new))
+            .chain(drivers),
+        "; ",
+    )
 }
 
-pub(crate) fn missing_driver<'s>(site: &'s SiteSpec, node: &NodeInfo, segment: &str) -> Option<&'s PythonOptions> {
-    let needed = site.devices.values().filter_map(|device| device.python.as_ref().filter(|_| device.segment.as_str() == segment));
-    needed.filter(|python| python.link != PythonLink::Host).find(|python| !node.driver_digests.contains(&python.digest))
+pub(crate) fn missing_driver<'s>(
+    site: &'s SiteSpec,
+    node: &NodeInfo,
+    segment: &str,
+) -> Option<&'s PythonOptions> {
+    let needed = site.devices.values().filter_map(|device| {
+        device
+            .python
+            .as_ref()
+            .filter(|_| device.segment.as_str() == segment)
+    });
+    needed
+        .filter(|python| python.link != PythonLink::Host)
+        .find(|python| !node.driver_digests.contains(&python.digest))
 }

@@ -1,12 +1,13 @@
-//! Disaster recovery: turns the state from a backup, or from a cluster that has permanently lost its quorum, into that of a new cluster.
+//! Disaster recovery: turns the state from a backup, or from a cluster that has permanently lost
+//! its quorum, into that of a new cluster.
 //!
 //! ```text
 //!   the state ──► new site id, one node, no owned segments ──┬─ a log that ended within the last hour: like any takeover
 //!                                                            └─ a backup, or an older log: nothing resumes automatically
 //! ```
 //!
-//! This is not a log command, because there is no quorum to commit one. It is applied to one copy of the state, which all later nodes
-//! receive as a snapshot.
+//! This is not a log command, because there is no quorum to commit one. It is applied to one copy
+//! of the state, which all later nodes receive as a snapshot.
 
 use crate::audit::AuditEvent;
 use crate::cluster::keys::{Hash, KeyStage, KeyState};
@@ -20,11 +21,12 @@ use labkeeper_model::{CommandId, CommandState, ErrorCode, NodeId, Revision, TagP
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A log that ended longer ago than this is treated like a backup, because within an hour people will have started to operate the devices
-/// by hand.
+/// A log that ended longer ago than this is treated like a backup, because within an hour people
+/// will have started to operate the devices by hand.
 pub const STALE_AFTER: Duration = Duration::from_secs(3_600);
-/// The number of revisions and alarm occurrences to skip, because clients may know numbers that the recovered state does not have. An alarm
-/// is raised at most 30 times an hour, which is 720 times between two daily backups.
+/// The number of revisions and alarm occurrences to skip, because clients may know numbers that the
+/// recovered state does not have. An alarm is raised at most 30 times an hour, which is 720 times
+/// between two daily backups.
 const NUMBERS_TO_SKIP: u64 = 1_000;
 
 /// A cluster that this one has replaced.
@@ -52,8 +54,8 @@ pub struct Recovery {
     pub site_id: [u8; 16],
     /// The only node of the new cluster.
     pub node: NodeInfo,
-    /// The new feature level, unless the state has a higher one. Level 1 supports neither previous clusters nor holds that block
-    /// interlocks.
+    /// The new feature level, unless the state has a higher one. Level 1 supports neither previous
+    /// clusters nor holds that block interlocks.
     pub level: FeatureLevel,
     /// The user who performs the recovery.
     pub actor: String,
@@ -66,33 +68,66 @@ impl Machine {
         &self.previous_clusters
     }
 
-    /// Returns the id with which the site was first initialized. It stays the same across restores and recoveries.
+    /// Returns the id with which the site was first initialized. It stays the same across restores
+    /// and recoveries.
     #[must_use]
     pub fn first_site_id(&self) -> Option<[u8; 16]> {
-        self.previous_clusters.first().map(|first| first.site_id).or(self.site_id)
+        self.previous_clusters
+            .first()
+            .map(|first| first.site_id)
+            .or(self.site_id)
     }
 
     /// Returns whether a tag is held because of a restore. Nothing at all is written to such a tag.
     #[must_use]
     pub fn has_restore_hold(&self, tag: &TagPath) -> bool {
-        self.holds.get(tag).is_some_and(|hold| hold.reason == HoldReason::Restored)
+        self.holds
+            .get(tag)
+            .is_some_and(|hold| hold.reason == HoldReason::Restored)
     }
 
-    /// Turns this into the state of a new single-node cluster, as of an entry after the last one. The node's id is that entry's index.
-    /// `authority` is the CA that signs for the new cluster. Without one, the cluster runs without TLS.
+    /// Turns this into the state of a new single-node cluster, as of an entry after the last one.
+    /// The node's id is that entry's index. `authority` is the CA that signs for the new cluster.
+    /// Without one, the cluster runs without TLS.
     pub fn recover(&mut self, stamp: EntryStamp, recovery: Recovery, authority: Option<Hash>) {
-        let Recovery { source, site_id, node, level, actor } = recovery;
-        let is_stale = source == RecoverySource::Backup || stamp.time.saturating_since(self.time) > STALE_AFTER;
+        let Recovery {
+            source,
+            site_id,
+            node,
+            level,
+            actor,
+        } = recovery;
+        let is_stale = source == RecoverySource::Backup
+            || stamp.time.saturating_since(self.time) > STALE_AFTER;
         let previous_id = self.site_id.replace(site_id).unwrap_or_default();
-        let detail = msg!(site_recovered, CommandId(previous_id), self.applied, CommandId(site_id), node.name);
+        let detail = msg!(
+            site_recovered,
+            CommandId(previous_id),
+            self.applied,
+            CommandId(site_id),
+            node.name
+        );
         self.advance(stamp);
         self.feature_level = self.feature_level.max(level);
         if self.feature_level >= FeatureLevel::Two {
             let addresses = self.nodes.values().map(|node| node.grpc.clone()).collect();
-            self.previous_clusters.push(PreviousCluster { site_id: previous_id, addresses });
+            self.previous_clusters.push(PreviousCluster {
+                site_id: previous_id,
+                addresses,
+            });
         }
-        let action = if source == RecoverySource::Backup { "restore" } else { "recover" };
-        self.write_audit(AuditEvent { actor: &truncate(actor, ACTOR_LEN_MAX), action, target: "site", detail, reason: "" });
+        let action = if source == RecoverySource::Backup {
+            "restore"
+        } else {
+            "recover"
+        };
+        self.write_audit(AuditEvent {
+            actor: &truncate(actor, ACTOR_LEN_MAX),
+            action,
+            target: "site",
+            detail,
+            reason: "",
+        });
         let effects = &mut vec![Effect::NodesChanged];
         self.remove_all_nodes(effects);
         self.nodes.insert(NodeId(self.applied), node);
@@ -107,7 +142,9 @@ impl Machine {
             self.notifications.drop_pending();
             self.fail_restored_runs();
             self.end_restored_run_records(NUMBERS_TO_SKIP, effects);
-            self.access.credentials.retain(|_, credential| !credential.is_session());
+            self.access
+                .credentials
+                .retain(|_, credential| !credential.is_session());
             (self.control_locks, self.operate) = (ControlLocks::default(), OperateState::default());
         }
         self.update_restores(effects);
@@ -115,7 +152,8 @@ impl Machine {
         self.update_system_alarms(effects);
     }
 
-    /// Removes all nodes as if they were lost, because any of them may have been in the middle of a write.
+    /// Removes all nodes as if they were lost, because any of them may have been in the middle of a
+    /// write.
     fn remove_all_nodes(&mut self, effects: &mut Vec<Effect>) {
         self.nodes.clear();
         self.draining.clear();
@@ -132,7 +170,8 @@ impl Machine {
         self.clear_node_reported_alarms(effects);
     }
 
-    /// Ends any key change that was in progress, because a single node has no peers to wait for. Invalidates all join codes.
+    /// Ends any key change that was in progress, because a single node has no peers to wait for.
+    /// Invalidates all join codes.
     fn reset_keys(&mut self, authority: Option<Hash>) {
         let step = self.keys.step.saturating_add(1);
         self.keys = authority.map_or_else(KeyState::default, |authority| KeyState {
@@ -146,33 +185,68 @@ impl Machine {
     }
 
     fn end_outstanding_commands(&mut self, effects: &mut Vec<Effect>) {
-        let outstanding: Vec<_> = self.commands.iter().filter(|record| self.commands.is_outstanding(record)).collect();
+        let outstanding: Vec<_> = self
+            .commands
+            .iter()
+            .filter(|record| self.commands.is_outstanding(record))
+            .collect();
         for record in outstanding {
             let (state, code) = match record.kind {
-                // This includes an action that had not been started: the lost cluster may have executed it since.
+                // This includes an action that had not been started: the lost cluster may have
+                // executed it since.
                 CommandKind::Action => (CommandState::Unknown, ErrorCode::OutcomeUnknown),
-                _ if self.operate.ramps.contains_key(&record.tag) => (CommandState::Cancelled, ErrorCode::Cancelled),
+                _ if self.operate.ramps.contains_key(&record.tag) => {
+                    (CommandState::Cancelled, ErrorCode::Cancelled)
+                }
                 _ => (CommandState::Failed, ErrorCode::WriteFailed),
             };
-            self.end_command(&record.id, state, (code, msg!(outstanding_at_restore)), effects);
+            self.end_command(
+                &record.id,
+                state,
+                (code, msg!(outstanding_at_restore)),
+                effects,
+            );
         }
     }
 
-    /// Holds every tag that could be written without a new command: for its setpoint, for its safe value, or as a heartbeat.
+    /// Holds every tag that could be written without a new command: for its setpoint, for its safe
+    /// value, or as a heartbeat.
     fn hold_tags_after_restore(&mut self) {
         for setpoint in self.setpoints.values_mut().map(Arc::make_mut) {
             setpoint.revision = Revision(setpoint.revision.0.saturating_add(NUMBERS_TO_SKIP));
-            // The device may have another value by now, and a takeover never reasserts a setpoint whose state is unknown.
-            if matches!(setpoint.state, CommandState::Written | CommandState::Verified) {
+            // The device may have another value by now, and a takeover never reasserts a setpoint
+            // whose state is unknown.
+            if matches!(
+                setpoint.state,
+                CommandState::Written | CommandState::Verified
+            ) {
                 setpoint.state = CommandState::Unknown;
             }
         }
-        let reason = if self.feature_level >= FeatureLevel::Two { HoldReason::Restored } else { HoldReason::Policy };
-        for (path, device, tag) in Arc::clone(&self.site).tags().filter(|(.., tag)| tag.access.is_writable()) {
-            let is_heartbeat = device.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.tag.as_str() == path.tag());
+        let reason = if self.feature_level >= FeatureLevel::Two {
+            HoldReason::Restored
+        } else {
+            HoldReason::Policy
+        };
+        for (path, device, tag) in Arc::clone(&self.site)
+            .tags()
+            .filter(|(.., tag)| tag.access.is_writable())
+        {
+            let is_heartbeat = device
+                .heartbeat
+                .as_ref()
+                .is_some_and(|heartbeat| heartbeat.tag.as_str() == path.tag());
             if is_heartbeat || tag.safe.is_some() || self.setpoints.contains_key(&path) {
                 let epoch = self.stored_ownership(path.segment()).epoch;
-                self.holds.insert(path, Hold { reason, epoch, since: self.time, actual: None });
+                self.holds.insert(
+                    path,
+                    Hold {
+                        reason,
+                        epoch,
+                        since: self.time,
+                        actual: None,
+                    },
+                );
             }
         }
     }

@@ -8,10 +8,12 @@
 //! | a token or login made after the new time | | moves by the size of the correction |
 //! | the audit, the alarm journal, the list of takeovers | are unchanged | are unchanged |
 //!
-//! Below feature level 4, a forward correction moves no timer, and a backward one treats the start of a timer as a date.
+//! Below feature level 4, a forward correction moves no timer, and a backward one treats the start
+//! of a timer as a date.
 //!
-//! When the time goes back, every owned segment gets a new epoch with the same owner. Its readings, alarm reports and history stream then
-//! start at the new time, because each of these requires increasing times within an epoch.
+//! When the time goes back, every owned segment gets a new epoch with the same owner. Its readings,
+//! alarm reports and history stream then start at the new time, because each of these requires
+//! increasing times within an epoch.
 
 use crate::alarms::Alarms;
 use crate::audit::AuditEvent;
@@ -47,7 +49,8 @@ impl TimeStep {
         }
     }
 
-    /// Keeps a past date in the past, and a future date at its distance. The order of two dates is preserved.
+    /// Keeps a past date in the past, and a future date at its distance. The order of two dates is
+    /// preserved.
     pub(crate) fn adjust_date(self, time: &mut Timestamp) {
         if *time > self.from {
             self.shift(time);
@@ -66,10 +69,13 @@ impl TimeStep {
 
     fn adjust_alarm(self, alarm: &mut Alarm, has_re_alarm: bool) {
         self.adjust_dates([&mut alarm.raised, &mut alarm.since]);
-        // The next owner's reports must be accepted, even if the previous owner's clock was far ahead.
+        // The next owner's reports must be accepted, even if the previous owner's clock was far
+        // ahead.
         alarm.last_report_at = alarm.last_report_at.min(self.to);
         match &mut alarm.condition {
-            Condition::OnDelay { since, .. } | Condition::OffDelay { since, .. } => self.adjust_timer(since),
+            Condition::OnDelay { since, .. } | Condition::OffDelay { since, .. } => {
+                self.adjust_timer(since)
+            }
             Condition::Active { since, .. } => self.adjust_date(since),
             Condition::Normal => {}
         }
@@ -82,38 +88,67 @@ impl TimeStep {
             self.adjust_date(since);
         }
         let overrides = &mut alarm.overrides;
-        self.adjust_timers(overrides.takeover_until.iter_mut().chain(overrides.shelf.iter_mut().map(|shelf| &mut shelf.until)));
-        self.adjust_dates(overrides.out_of_service.iter_mut().map(|record| &mut record.since));
-        self.adjust_timers(overrides.out_of_service_request.iter_mut().map(|record| &mut record.since));
+        self.adjust_timers(
+            overrides
+                .takeover_until
+                .iter_mut()
+                .chain(overrides.shelf.iter_mut().map(|shelf| &mut shelf.until)),
+        );
+        self.adjust_dates(
+            overrides
+                .out_of_service
+                .iter_mut()
+                .map(|record| &mut record.since),
+        );
+        self.adjust_timers(
+            overrides
+                .out_of_service_request
+                .iter_mut()
+                .map(|record| &mut record.since),
+        );
         self.adjust_timers(&mut alarm.chatter.recent);
-        self.adjust_timers(alarm.chatter.episode.iter_mut().flat_map(|episode| [&mut episode.began, &mut episode.last]));
+        self.adjust_timers(
+            alarm
+                .chatter
+                .episode
+                .iter_mut()
+                .flat_map(|episode| [&mut episode.began, &mut episode.last]),
+        );
     }
 }
 
 fn keeps_owner(takeover: &TakeoverRecord) -> bool {
-    takeover.cause == TakeoverCause::Released && takeover.from == Some(takeover.to) && takeover.ended == Some(takeover.assigned)
+    takeover.cause == TakeoverCause::Released
+        && takeover.from == Some(takeover.to)
+        && takeover.ended == Some(takeover.assigned)
 }
 
 impl Machine {
-    /// Returns how often the site time has been corrected. A timestamp that a leader took before the latest correction is ignored.
+    /// Returns how often the site time has been corrected. A timestamp that a leader took before
+    /// the latest correction is ignored.
     #[must_use]
     pub const fn time_corrections(&self) -> u64 {
         self.time_corrections
     }
 
-    /// Returns whether a segment's owner got its epoch directly from itself, as it does when the time is set back.
+    /// Returns whether a segment's owner got its epoch directly from itself, as it does when the
+    /// time is set back.
     #[must_use]
     pub fn has_kept_owner(&self, segment: &str) -> bool {
         self.takeovers_of(segment).next().is_some_and(keeps_owner)
     }
 
-    /// Returns the epoch of a segment's last recorded takeover. An epoch that the owner got directly from itself does not count.
+    /// Returns the epoch of a segment's last recorded takeover. An epoch that the owner got
+    /// directly from itself does not count.
     #[must_use]
     pub fn takeover_epoch(&self, segment: &str) -> Option<Epoch> {
-        self.takeovers_of(segment).find(|takeover| !keeps_owner(takeover)).map(|takeover| takeover.epoch)
+        self.takeovers_of(segment)
+            .find(|takeover| !keeps_owner(takeover))
+            .map(|takeover| takeover.epoch)
     }
 
-    /// Returns a running action that setting the time to `to` would interrupt with a new epoch. Such a correction must wait.
+    /// Returns a running action that setting the time to `to` would interrupt with a new epoch.
+    /// Such a correction must wait.
     #[must_use]
     pub fn action_delaying_correction(&self, to: Timestamp) -> Option<&TagPath> {
         if to >= self.time || self.feature_level < FeatureLevel::Four {
@@ -121,13 +156,17 @@ impl Machine {
         }
         let running = self.commands.all_outstanding().find(|record| {
             let ownership = self.stored_ownership(record.tag.segment());
-            let is_owned = ownership.owner.is_some() && record.dispatched_epoch == Some(ownership.epoch);
-            record.kind == CommandKind::Action && record.state() == CommandState::Dispatched && is_owned
+            let is_owned =
+                ownership.owner.is_some() && record.dispatched_epoch == Some(ownership.epoch);
+            record.kind == CommandKind::Action
+                && record.state() == CommandState::Dispatched
+                && is_owned
         });
         running.map(|record| &record.tag)
     }
 
-    /// Sets the time. A request that has not seen the latest correction is a retry or a duplicate, and changes nothing.
+    /// Sets the time. A request that has not seen the latest correction is a retry or a duplicate,
+    /// and changes nothing.
     pub(crate) fn correct_time(
         &mut self,
         to: Timestamp,
@@ -139,7 +178,10 @@ impl Machine {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(time_correction_needs_level_3)));
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(time_correction_needs_level_3),
+            ));
         }
         if corrections != self.time_corrections {
             return Ok(Reply::Done);
@@ -155,9 +197,19 @@ impl Machine {
         } else {
             msg!(time_set_forward, to.saturating_since(from).as_secs())
         };
-        self.write_audit(AuditEvent { actor, action: "time", target: "site", detail, reason });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "time",
+            target: "site",
+            detail,
+            reason,
+        });
         self.correct_outages(from, to, effects);
-        let step = TimeStep { from, to, level: self.feature_level };
+        let step = TimeStep {
+            from,
+            to,
+            level: self.feature_level,
+        };
         if to < from {
             self.adjust_times(step, effects);
             self.adjust_access(step, actor, effects);
@@ -165,8 +217,12 @@ impl Machine {
         } else if self.feature_level >= FeatureLevel::Four {
             self.adjust_times(step, effects);
         } else {
-            // Mark the sessions as renewed, so that the skipped time does not look like a loss of quorum.
-            self.sessions.values_mut().filter(|session| session.alive).for_each(|session| session.renewed = to);
+            // Mark the sessions as renewed, so that the skipped time does not look like a loss of
+            // quorum.
+            self.sessions
+                .values_mut()
+                .filter(|session| session.alive)
+                .for_each(|session| session.renewed = to);
         }
         Ok(Reply::Done)
     }
@@ -177,20 +233,36 @@ impl Machine {
         self.adjust_ownership(step);
         self.adjust_operations(step);
         self.adjust_alarms(step, effects);
-        self.restores.iter_mut().for_each(|restore| Arc::make_mut(restore).correct_times(step));
+        self.restores
+            .iter_mut()
+            .for_each(|restore| Arc::make_mut(restore).correct_times(step));
         self.notifications.correct_times(step);
-        self.runs.values_mut().for_each(|run| run.correct_times(step));
+        self.runs
+            .values_mut()
+            .for_each(|run| run.correct_times(step));
         self.run_records.correct_times(step);
         if step.level >= FeatureLevel::Four {
-            // An outage counts only from the start of a run, and a reading only from the date of a setpoint.
+            // An outage counts only from the start of a run, and a reading only from the date of a
+            // setpoint.
             step.adjust_dates(self.runs.values_mut().map(|run| &mut run.started));
-            let later = self.setpoints.values_mut().filter(|setpoint| setpoint.time > Some(step.to));
+            let later = self
+                .setpoints
+                .values_mut()
+                .filter(|setpoint| setpoint.time > Some(step.to));
             step.adjust_dates(later.filter_map(|setpoint| Arc::make_mut(setpoint).time.as_mut()));
             self.adjust_actor_timers(step, effects);
         }
-        step.adjust_timers(self.keys.invites.iter_mut().map(|invite| &mut invite.expires));
+        step.adjust_timers(
+            self.keys
+                .invites
+                .iter_mut()
+                .map(|invite| &mut invite.expires),
+        );
         step.adjust_timers(self.uploads.values_mut().map(|upload| &mut upload.updated));
-        step.adjust_dates([&mut self.access.unauthenticated_refusals.since, &mut self.access.authenticated_refusals.since]);
+        step.adjust_dates([
+            &mut self.access.unauthenticated_refusals.since,
+            &mut self.access.authenticated_refusals.since,
+        ]);
     }
 
     fn restart_epochs(&mut self, step: TimeStep, effects: &mut Vec<Effect>) {
@@ -199,7 +271,10 @@ impl Machine {
                 self.grant(
                     segment.as_str(),
                     Some(owner),
-                    Some(OwnerExit { cause: TakeoverCause::Released, last_renewal: step.to }),
+                    Some(OwnerExit {
+                        cause: TakeoverCause::Released,
+                        last_renewal: step.to,
+                    }),
                     effects,
                 );
             }
@@ -209,36 +284,76 @@ impl Machine {
 
     fn adjust_ownership(&mut self, step: TimeStep) {
         for session in self.sessions.values_mut() {
-            step.adjust_timers([&mut session.opened, &mut session.renewed].into_iter().chain(&mut session.ended));
+            step.adjust_timers(
+                [&mut session.opened, &mut session.renewed]
+                    .into_iter()
+                    .chain(&mut session.ended),
+            );
         }
         for ownership in self.ownerships.values_mut() {
             step.adjust_timer(&mut ownership.since);
-            step.adjust_timers(ownership.vacancy.iter_mut().flat_map(|vacancy| [&mut vacancy.last_renewal, &mut vacancy.since]));
+            step.adjust_timers(
+                ownership
+                    .vacancy
+                    .iter_mut()
+                    .flat_map(|vacancy| [&mut vacancy.last_renewal, &mut vacancy.since]),
+            );
         }
         step.adjust_timers(
-            self.reach_reports.values_mut().flat_map(|reports| reports.values_mut()).flat_map(|report| [&mut report.at, &mut report.since]),
+            self.reach_reports
+                .values_mut()
+                .flat_map(|reports| reports.values_mut())
+                .flat_map(|report| [&mut report.at, &mut report.since]),
         );
-        step.adjust_timers(self.cooldowns.values_mut().map(|cooldown| &mut cooldown.moved));
+        step.adjust_timers(
+            self.cooldowns
+                .values_mut()
+                .map(|cooldown| &mut cooldown.moved),
+        );
         step.adjust_dates(self.holds.values_mut().map(|hold| &mut hold.since));
         step.adjust_dates(self.drifts.values_mut().map(|drift| &mut drift.since));
-        step.adjust_dates(self.quarantined.values_mut().map(|quarantine| &mut quarantine.since));
+        step.adjust_dates(
+            self.quarantined
+                .values_mut()
+                .map(|quarantine| &mut quarantine.since),
+        );
     }
 
-    /// Moves the steps of a command with its deadline, because its settling time and its retention count from them. A command that ended
-    /// before the running nodes started keeps its dates.
+    /// Moves the steps of a command with its deadline, because its settling time and its retention
+    /// count from them. A command that ended before the running nodes started keeps its dates.
     fn adjust_commands(&mut self, step: TimeStep) {
-        let started = self.sessions.values().filter(|session| session.alive).map(|session| session.opened).min().unwrap_or(step.from);
+        let started = self
+            .sessions
+            .values()
+            .filter(|session| session.alive)
+            .map(|session| session.opened)
+            .min()
+            .unwrap_or(step.from);
         let mut records: Vec<_> = self.commands.stored().cloned().collect();
         for stored in &mut records {
-            let Some(mut record) = stored.load() else { continue };
-            let is_current = self.command_phase(&record) != CommandPhase::Ended || record.steps.iter().any(|(_, time)| *time >= started);
+            let Some(mut record) = stored.load() else {
+                continue;
+            };
+            let is_current = self.command_phase(&record) != CommandPhase::Ended
+                || record.steps.iter().any(|(_, time)| *time >= started);
             if is_current && step.level >= FeatureLevel::Four {
                 let record = Arc::make_mut(&mut record);
-                step.adjust_timers(record.steps.iter_mut().map(|(_, time)| time).chain([&mut record.deadline]));
-            } else if record.deadline > step.to || record.steps.iter().any(|(_, time)| *time > step.to) {
+                step.adjust_timers(
+                    record
+                        .steps
+                        .iter_mut()
+                        .map(|(_, time)| time)
+                        .chain([&mut record.deadline]),
+                );
+            } else if record.deadline > step.to
+                || record.steps.iter().any(|(_, time)| *time > step.to)
+            {
                 let record = Arc::make_mut(&mut record);
                 step.adjust_date(&mut record.deadline);
-                record.steps.iter_mut().for_each(|(_, time)| *time = step.to.min(*time));
+                record
+                    .steps
+                    .iter_mut()
+                    .for_each(|(_, time)| *time = step.to.min(*time));
             } else {
                 continue;
             }
@@ -251,9 +366,19 @@ impl Machine {
     fn adjust_operations(&mut self, step: TimeStep) {
         for lock in self.control_locks.held.values_mut() {
             step.adjust_date(&mut lock.since);
-            step.adjust_timers(lock.handover_request.iter_mut().map(|request| &mut request.at).chain([&mut lock.until]));
+            step.adjust_timers(
+                lock.handover_request
+                    .iter_mut()
+                    .map(|request| &mut request.at)
+                    .chain([&mut lock.until]),
+            );
         }
-        step.adjust_dates(self.control_locks.lost.values_mut().map(|loss| &mut loss.at));
+        step.adjust_dates(
+            self.control_locks
+                .lost
+                .values_mut()
+                .map(|loss| &mut loss.at),
+        );
         for state in self.interlocks.states.values_mut() {
             step.adjust_date(&mut state.since);
             if let Some(defeat) = &mut state.defeat {
@@ -265,7 +390,12 @@ impl Machine {
             step.adjust_timers(ramp.start.iter_mut().map(|(_, time)| time));
             step.adjust_date(&mut ramp.since);
         }
-        step.adjust_timers(self.operate.selections.values_mut().map(|selection| &mut selection.until));
+        step.adjust_timers(
+            self.operate
+                .selections
+                .values_mut()
+                .map(|selection| &mut selection.until),
+        );
     }
 
     fn adjust_alarms(&mut self, step: TimeStep, effects: &mut Vec<Effect>) {
@@ -273,7 +403,10 @@ impl Machine {
         for (id, alarm) in &mut records {
             let alarm = Arc::make_mut(alarm);
             let rules = self.alarm_rules(id);
-            step.adjust_alarm(alarm, rules.as_ref().is_some_and(|rules| rules.re_alarm.is_some()));
+            step.adjust_alarm(
+                alarm,
+                rules.as_ref().is_some_and(|rules| rules.re_alarm.is_some()),
+            );
             if let Some(rules) = rules {
                 alarm.apply_rules(&rules);
             }
@@ -284,33 +417,60 @@ impl Machine {
             step.adjust_timers(area.recent.iter_mut().map(|(time, _)| time));
             step.adjust_dates(area.flood.iter_mut().map(|flood| &mut flood.began));
         }
-        self.alarms = Alarms::restore(records, self.alarms.journal().cloned().collect(), self.alarms.journal_next(), floods);
+        self.alarms = Alarms::restore(
+            records,
+            self.alarms.journal().cloned().collect(),
+            self.alarms.journal_next(),
+            floods,
+        );
     }
 
     fn adjust_access(&mut self, step: TimeStep, actor: &str, effects: &mut Vec<Effect>) {
         let mut valid_again = Vec::new();
         for credential in self.access.credentials.values_mut().map(Arc::make_mut) {
             let had_expired = !credential.is_valid(step.from);
-            // Disabling or removing a user at an earlier feature level did not revoke the tokens that had expired.
-            let user = credential.user.as_ref().map(|name| self.access.users.get(name));
-            let has_user = user.is_none_or(|user| user.is_some_and(|user| !user.disabled && user.created <= credential.created));
+            // Disabling or removing a user at an earlier feature level did not revoke the tokens
+            // that had expired.
+            let user = credential
+                .user
+                .as_ref()
+                .map(|name| self.access.users.get(name));
+            let has_user = user.is_none_or(|user| {
+                user.is_some_and(|user| !user.disabled && user.created <= credential.created)
+            });
             if credential.created > step.to {
                 step.shift(&mut credential.created);
                 step.shift(&mut credential.expires);
             }
-            step.adjust_dates(credential.revoked.iter_mut().chain([&mut credential.last_used]));
+            step.adjust_dates(
+                credential
+                    .revoked
+                    .iter_mut()
+                    .chain([&mut credential.last_used]),
+            );
             if had_expired && (credential.is_session() || !has_user) {
                 credential.expires = credential.expires.min(step.to);
             } else if had_expired && credential.is_valid(step.to) {
                 valid_again.push(credential.id());
             }
         }
-        for user in self.access.users.values_mut().filter(|user| user.created > step.to) {
+        for user in self
+            .access
+            .users
+            .values_mut()
+            .filter(|user| user.created > step.to)
+        {
             step.shift(&mut Arc::make_mut(user).created);
         }
         for id in valid_again {
             let detail = msg!(token_valid_again);
-            self.write_audit(AuditEvent { actor, action: "token", target: &id.to_string(), detail, reason: "" });
+            self.write_audit(AuditEvent {
+                actor,
+                action: "token",
+                target: &id.to_string(),
+                detail,
+                reason: "",
+            });
         }
         self.update_token_alarms(effects);
         effects.push(Effect::AccessChanged);

@@ -1,11 +1,13 @@
-//! Checks whether an actor may write a value to a tag. Setpoints, actions, selections and resumed ramps all use this check.
+//! Checks whether an actor may write a value to a tag. Setpoints, actions, selections and resumed
+//! ramps all use this check.
 //!
 //! ```text
 //!   the tag accepts the value ──► no write hold ──► no other user has control ──► no interlock blocks it ──► admitted
 //! ```
 //!
-//! The client gets the error of the first check that fails, so the order is guaranteed. Checks that apply to only one kind of command
-//! (revisions, deadlines, selections) run afterwards, in that command's module.
+//! The client gets the error of the first check that fails, so the order is guaranteed. Checks that
+//! apply to only one kind of command (revisions, deadlines, selections) run afterwards, in that
+//! command's module.
 
 use crate::text;
 use crate::{FeatureLevel, Machine};
@@ -21,14 +23,24 @@ impl Machine {
     ///
     /// # Errors
     /// Returns the error of the first check that fails.
-    pub(crate) fn admit_write(&self, (tag, spec): (&TagPath, &TagSpec), requested: &Value, actor: &str) -> Result<Value, AdmissionError> {
-        let accepted = spec.accept(requested).map_err(|value_error| invalid_value_error(tag, spec, requested, &value_error))?;
+    pub(crate) fn admit_write(
+        &self,
+        (tag, spec): (&TagPath, &TagSpec),
+        requested: &Value,
+        actor: &str,
+    ) -> Result<Value, AdmissionError> {
+        let accepted = spec
+            .accept(requested)
+            .map_err(|value_error| invalid_value_error(tag, spec, requested, &value_error))?;
         // This is not checked in the driver, because the steps of a ramp pass through such values.
         if self.feature_level() >= FeatureLevel::Three
             && !spec.is_safe(&accepted)
             && let Some(sent) = spec.distorted_by_format(&accepted)
         {
-            let (wanted, sent) = (text::value(&accepted), text::with_unit(&text::value(&Value::F64(sent)), &spec.unit));
+            let (wanted, sent) = (
+                text::value(&accepted),
+                text::with_unit(&text::value(&Value::F64(sent)), &spec.unit),
+            );
             let message = msg!(value_rounded_by_format, tag, wanted, sent);
             return Err((ErrorCode::OutOfRange, message));
         }
@@ -39,11 +51,17 @@ impl Machine {
         Ok(accepted)
     }
 
-    /// Runs the last two checks (control lock and interlocks) for a value that the tag has accepted.
+    /// Runs the last two checks (control lock and interlocks) for a value that the tag has
+    /// accepted.
     ///
     /// # Errors
     /// Returns the error of the first check that fails.
-    pub(crate) fn check_control_and_interlocks(&self, tag: &TagPath, accepted: &Value, actor: &str) -> Result<(), AdmissionError> {
+    pub(crate) fn check_control_and_interlocks(
+        &self,
+        tag: &TagPath,
+        accepted: &Value,
+        actor: &str,
+    ) -> Result<(), AdmissionError> {
         self.check_control_lock(tag, accepted, actor)?;
         self.check_interlocks(tag, accepted)
     }
@@ -51,12 +69,22 @@ impl Machine {
     /// Describes since when and why a tag is held; `None` if it is not held.
     pub(crate) fn describe_hold(&self, tag: &TagPath) -> Option<Message> {
         let hold = self.holds.get(tag)?;
-        Some(msg!(tag_held_because, tag, hold.epoch, hold.reason.describe()))
+        Some(msg!(
+            tag_held_because,
+            tag,
+            hold.epoch,
+            hold.reason.describe()
+        ))
     }
 }
 
 /// Returns the error code and message for a value that a tag does not accept.
-pub(crate) fn invalid_value_error(tag: &TagPath, spec: &TagSpec, value: &Value, value_error: &TagValueError) -> AdmissionError {
+pub(crate) fn invalid_value_error(
+    tag: &TagPath,
+    spec: &TagSpec,
+    value: &Value,
+    value_error: &TagValueError,
+) -> AdmissionError {
     let code = match value_error {
         TagValueError::ReadOnly => ErrorCode::ReadOnlyTag,
         TagValueError::WrongType { .. }
@@ -72,5 +100,13 @@ pub(crate) fn invalid_value_error(tag: &TagPath, spec: &TagSpec, value: &Value, 
         _ => "",
     };
     let value = text::truncate(text::value(value), 100);
-    (code, msg!(invalid_value, tag, value, text::message_with_unit(value_error.to_message(), unit)))
+    (
+        code,
+        msg!(
+            invalid_value,
+            tag,
+            value,
+            text::message_with_unit(value_error.to_message(), unit)
+        ),
+    )
 }

@@ -13,7 +13,8 @@ fn at(seconds: i64) -> Timestamp {
     Timestamp::from_millis(seconds * 1000)
 }
 
-/// Builds a command for the tag cryo/chiller-1/t`number`. Its deadline is ten seconds after its last step.
+/// Builds a command for the tag cryo/chiller-1/t`number`. Its deadline is ten seconds after its
+/// last step.
 fn record(number: u64, state: CommandState, seconds: i64) -> Arc<TagCommand> {
     Arc::new(TagCommand {
         id: id(number),
@@ -41,7 +42,10 @@ fn record(number: u64, state: CommandState, seconds: i64) -> Arc<TagCommand> {
 fn full_table() -> CommandTable {
     let mut commands = CommandTable::default();
     for number in 0..COMMANDS_MAX as u64 {
-        commands.insert(record(number, CommandState::Rejected, number as i64 / 10), CommandPhase::Ended);
+        commands.insert(
+            record(number, CommandState::Rejected, number as i64 / 10),
+            CommandPhase::Ended,
+        );
     }
     commands
 }
@@ -49,9 +53,15 @@ fn full_table() -> CommandTable {
 #[test]
 fn full_table_evicts_oldest_ended_command_and_keeps_outstanding_ones() {
     let mut commands = full_table();
-    commands.insert(record(0, CommandState::Committed, 0), CommandPhase::Outstanding);
+    commands.insert(
+        record(0, CommandState::Committed, 0),
+        CommandPhase::Outstanding,
+    );
     let (newest, end) = (COMMANDS_MAX as u64, COMMANDS_MAX as i64 / 10);
-    commands.insert(record(newest, CommandState::Rejected, end), CommandPhase::Ended);
+    commands.insert(
+        record(newest, CommandState::Rejected, end),
+        CommandPhase::Ended,
+    );
     commands.evict(at(end));
     assert_eq!(commands.len(), COMMANDS_MAX);
     assert!(commands.get(&id(0)).is_some(), "outstanding");
@@ -66,10 +76,16 @@ fn command_with_future_deadline_is_evicted_last() {
     let mut with_late_deadline = TagCommand::clone(&record(0, CommandState::Rejected, 0));
     with_late_deadline.deadline = at(20 * HOUR);
     commands.insert(Arc::new(with_late_deadline), CommandPhase::Ended);
-    commands.insert(record(COMMANDS_MAX as u64, CommandState::Rejected, 0), CommandPhase::Ended);
+    commands.insert(
+        record(COMMANDS_MAX as u64, CommandState::Rejected, 0),
+        CommandPhase::Ended,
+    );
     commands.evict(at(0));
     assert_eq!(commands.len(), COMMANDS_MAX);
-    assert!(commands.get(&id(0)).is_some(), "without its record, a retry would be executed");
+    assert!(
+        commands.get(&id(0)).is_some(),
+        "without its record, a retry would be executed"
+    );
 }
 
 #[test]
@@ -88,7 +104,10 @@ fn rejected_command_with_far_future_deadline_is_still_evicted() {
 fn ended_command_is_evicted_only_after_retention() {
     let mut commands = CommandTable::default();
     for number in 0..5 {
-        commands.insert(record(number, CommandState::Verified, 100), CommandPhase::Ended);
+        commands.insert(
+            record(number, CommandState::Verified, 100),
+            CommandPhase::Ended,
+        );
     }
     commands.evict(at(100 + 24 * HOUR));
     assert_eq!(commands.len(), 5);
@@ -104,28 +123,57 @@ fn ended_command_is_evicted_only_after_retention() {
 fn outstanding_commands_are_listed_by_segment_in_log_order() {
     let mut commands = CommandTable::default();
     for number in [3, 1, 2] {
-        commands.insert(record(number, CommandState::Committed, 100 - number as i64), CommandPhase::Outstanding);
+        commands.insert(
+            record(number, CommandState::Committed, 100 - number as i64),
+            CommandPhase::Outstanding,
+        );
     }
     commands.insert(record(4, CommandState::Rejected, 0), CommandPhase::Ended);
-    let order = |segment: &str| commands.outstanding(segment).map(|record| record.log_index).collect::<Vec<_>>();
+    let order = |segment: &str| {
+        commands
+            .outstanding(segment)
+            .map(|record| record.log_index)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(order("cryo"), [1, 2, 3]);
     assert_eq!(order("hall"), [0; 0]);
-    assert_eq!(commands.newest_first().map(|record| record.log_index).collect::<Vec<_>>(), [4, 3, 2, 1]);
-    assert_eq!(commands.waiting().next().map(|(deadline, _)| deadline), Some(at(107)));
+    assert_eq!(
+        commands
+            .newest_first()
+            .map(|record| record.log_index)
+            .collect::<Vec<_>>(),
+        [4, 3, 2, 1]
+    );
+    assert_eq!(
+        commands.waiting().next().map(|(deadline, _)| deadline),
+        Some(at(107))
+    );
     assert_eq!(commands.overdue(at(108)), [id(3), id(2)]);
 }
 
 #[test]
 fn dispatched_command_leaves_the_deadline_index() {
     let mut commands = CommandTable::default();
-    commands.insert(record(1, CommandState::Committed, 0), CommandPhase::Outstanding);
-    commands.insert(record(1, CommandState::Dispatched, 0), CommandPhase::Outstanding);
-    assert_eq!(commands.waiting().next().map(|(deadline, _)| deadline), None);
+    commands.insert(
+        record(1, CommandState::Committed, 0),
+        CommandPhase::Outstanding,
+    );
+    commands.insert(
+        record(1, CommandState::Dispatched, 0),
+        CommandPhase::Outstanding,
+    );
+    assert_eq!(
+        commands.waiting().next().map(|(deadline, _)| deadline),
+        None
+    );
     assert_eq!(commands.outstanding("cryo").count(), 1);
     commands.insert(record(1, CommandState::Verified, 0), CommandPhase::Ended);
     assert_eq!(commands.outstanding("cryo").count(), 0);
     assert_eq!(commands.len(), 1);
-    assert!(commands.outstanding.is_empty(), "a segment without outstanding commands has no set");
+    assert!(
+        commands.outstanding.is_empty(),
+        "a segment without outstanding commands has no set"
+    );
 }
 
 #[test]
@@ -149,13 +197,22 @@ fn extreme_timestamps_do_not_break_eviction() {
 
 #[test]
 fn packing_keeps_every_field_of_a_setpoint() {
-    for value in [Value::Bool(true), Value::I64(i64::MIN), Value::U64(u64::MAX), Value::F64(-0.0), Value::Text("5 µA".into())] {
+    for value in [
+        Value::Bool(true),
+        Value::I64(i64::MIN),
+        Value::U64(u64::MAX),
+        Value::F64(-0.0),
+        Value::Text("5 µA".into()),
+    ] {
         let command = Arc::new(TagCommand {
             requested: value,
             expected_revision: Some(Revision(0)),
             actor: "ann".into(),
             reason: "cooldown".repeat(50),
-            steps: CommandState::ALL.into_iter().zip([i64::MAX, i64::MIN, 0].map(Timestamp).into_iter().cycle()).collect(),
+            steps: CommandState::ALL
+                .into_iter()
+                .zip([i64::MAX, i64::MIN, 0].map(Timestamp).into_iter().cycle())
+                .collect(),
             error: Some((ErrorCode::Superseded, "replaced".into())),
             owner: Some(NodeId(128)),
             ramp_per_s: Some(0.1),
@@ -165,7 +222,10 @@ fn packing_keeps_every_field_of_a_setpoint() {
         });
         let mut stored = StoredCommand::from(Arc::clone(&command));
         assert!(stored.pack());
-        assert_eq!((stored.id(), format!("{stored:?}")), (id(7), format!("{command:?}")));
+        assert_eq!(
+            (stored.id(), format!("{stored:?}")),
+            (id(7), format!("{command:?}"))
+        );
     }
     assert!(packing::pack(&record(7, CommandState::Verified, 1_800_000_000)).len() <= 80);
 }
@@ -173,7 +233,10 @@ fn packing_keeps_every_field_of_a_setpoint() {
 #[test]
 fn packing_skips_actions_and_records_that_it_would_change() {
     let mut command = TagCommand::clone(&record(1, CommandState::Verified, 0));
-    let action = TagCommand { kind: crate::state::CommandKind::Action, ..command.clone() };
+    let action = TagCommand {
+        kind: crate::state::CommandKind::Action,
+        ..command.clone()
+    };
     assert!(StoredCommand::packed(Arc::new(action)).action().is_some());
     command.call.stop_requested_by = Some("ann".into());
     assert!(!StoredCommand::from(Arc::new(command)).pack());
@@ -183,12 +246,22 @@ fn packing_skips_actions_and_records_that_it_would_change() {
 fn packing_keeps_up_with_new_commands_and_lookups() {
     let mut commands = CommandTable::default();
     for number in 0..20_000 {
-        commands.insert(record(number, CommandState::Verified, 0), CommandPhase::Ended);
-        assert_eq!(commands.get(&id(number / 2)), Some(&record(number / 2, CommandState::Verified, 0)));
+        commands.insert(
+            record(number, CommandState::Verified, 0),
+            CommandPhase::Ended,
+        );
+        assert_eq!(
+            commands.get(&id(number / 2)),
+            Some(&record(number / 2, CommandState::Verified, 0))
+        );
         commands.pack_some();
     }
     assert!(commands.indexes_agree(|_| CommandPhase::Ended));
-    let unpacked: usize = commands.records.values_mut().map(|stored| usize::from(stored.pack())).sum();
+    let unpacked: usize = commands
+        .records
+        .values_mut()
+        .map(|stored| usize::from(stored.pack()))
+        .sum();
     assert!(unpacked < 2_000, "{unpacked} records were not packed");
     commands.evict(at(48 * HOUR));
     assert_eq!((commands.len(), commands.get(&id(0))), (19_998, None));

@@ -1,5 +1,5 @@
-//! Explains why a user cannot write to a tag at present, and gives other information that is useful before a write. Lists all obstacles at
-//! once, whereas a rejection names only the first.
+//! Explains why a user cannot write to a tag at present, and gives other information that is useful
+//! before a write. Lists all obstacles at once, whereas a rejection names only the first.
 //!
 //! This module only reads the state. It uses the same checks as a command.
 
@@ -11,7 +11,8 @@ use labkeeper_model::{ErrorCode, TagPath};
 /// The effect that a condition has on a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Impact {
-    /// The command would be rejected. Writing the tag's safe value is an exception if the message states that.
+    /// The command would be rejected. Writing the tag's safe value is an exception if the message
+    /// states that.
     Refuses,
     /// The command would be committed, and would then wait, at most until its deadline.
     Delays,
@@ -44,33 +45,60 @@ pub struct Explanation {
 
 impl Explanation {
     fn refuses(topic: &'static str, code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { impact: Impact::Refuses, topic, code: Some(code), message: message.into() }
+        Self {
+            impact: Impact::Refuses,
+            topic,
+            code: Some(code),
+            message: message.into(),
+        }
     }
 
     fn delays(topic: &'static str, message: String) -> Self {
-        Self { impact: Impact::Delays, topic, code: None, message }
+        Self {
+            impact: Impact::Delays,
+            topic,
+            code: None,
+            message,
+        }
     }
 
     fn informs(topic: &'static str, message: impl Into<String>) -> Self {
-        Self { impact: Impact::Informs, topic, code: None, message: message.into() }
+        Self {
+            impact: Impact::Informs,
+            topic,
+            code: None,
+            message: message.into(),
+        }
     }
 }
 
 impl Machine {
-    /// Returns everything that affects a command from this actor to a tag. Conditions that reject the command come first.
+    /// Returns everything that affects a command from this actor to a tag. Conditions that reject
+    /// the command come first.
     #[must_use]
     pub fn explain(&self, tag: &TagPath, actor: &str) -> Vec<Explanation> {
         let Some((device, spec)) = self.site.tag(tag) else {
-            return vec![Explanation::refuses("tag", ErrorCode::UnknownTag, format!("the site has no tag {tag}"))];
+            return vec![Explanation::refuses(
+                "tag",
+                ErrorCode::UnknownTag,
+                format!("the site has no tag {tag}"),
+            )];
         };
         if self.accept_as_stop(tag, None, "").is_some() {
             return self.explain_owner(tag);
         }
         let mut explanations = Vec::new();
         if !spec.access.is_writable() {
-            explanations.push(Explanation::refuses("tag", ErrorCode::ReadOnlyTag, format!("{tag} is read-only")));
+            explanations.push(Explanation::refuses(
+                "tag",
+                ErrorCode::ReadOnlyTag,
+                format!("{tag} is read-only"),
+            ));
         }
-        explanations.extend(self.describe_hold(tag).map(|message| Explanation::refuses("hold", ErrorCode::Held, message)));
+        explanations.extend(
+            self.describe_hold(tag)
+                .map(|message| Explanation::refuses("hold", ErrorCode::Held, message)),
+        );
         explanations.extend(self.explain_control(tag, device, actor));
         explanations.extend(self.explain_interlocks(tag));
         explanations.extend(self.explain_selection(tag, spec, actor));
@@ -80,20 +108,37 @@ impl Machine {
         explanations
     }
 
-    fn explain_control(&self, tag: &TagPath, device: &DeviceSpec, actor: &str) -> Option<Explanation> {
+    fn explain_control(
+        &self,
+        tag: &TagPath,
+        device: &DeviceSpec,
+        actor: &str,
+    ) -> Option<Explanation> {
         if let Err((code, message)) = self.check_control_for_any_value(tag, device, actor) {
             return Some(Explanation::refuses("control", code, message));
         }
         let (scope, lock) = self.control_lock_of(tag.device())?;
-        let requested = lock.handover_request.as_ref().map_or_else(String::new, |request| format!("; {} has requested it", request.actor));
+        let requested = lock
+            .handover_request
+            .as_ref()
+            .map_or_else(String::new, |request| {
+                format!("; {} has requested it", request.actor)
+            });
         let until = text::time_of_day(lock.until);
-        Some(Explanation::informs("control", format!("{actor} has control of {scope} until {until}{requested}")))
+        Some(Explanation::informs(
+            "control",
+            format!("{actor} has control of {scope} until {until}{requested}"),
+        ))
     }
 
     fn explain_interlocks(&self, tag: &TagPath) -> Vec<Explanation> {
         let explain = |(name, view): (_, crate::interlocks::InterlockView<'_>)| {
             if view.blocks() {
-                return Explanation::refuses("interlock", ErrorCode::InterlockTripped, self.describe_blocked(name, tag, &view));
+                return Explanation::refuses(
+                    "interlock",
+                    ErrorCode::InterlockTripped,
+                    self.describe_blocked(name, tag, &view),
+                );
             }
             let message = match view.defeat() {
                 Some(defeat) => {
@@ -113,13 +158,15 @@ impl Machine {
     }
 
     fn explain_selection(&self, tag: &TagPath, spec: &TagSpec, actor: &str) -> Option<Explanation> {
-        self.describe_selection_rule(tag, spec, actor).map(|(code, message)| match code {
-            Some(code) => Explanation::refuses("selection", code, message),
-            None => Explanation::informs("selection", message),
-        })
+        self.describe_selection_rule(tag, spec, actor)
+            .map(|(code, message)| match code {
+                Some(code) => Explanation::refuses("selection", code, message),
+                None => Explanation::informs("selection", message),
+            })
     }
 
-    /// Reports whether the device is quarantined, and whether the segment has no owner to execute the command.
+    /// Reports whether the device is quarantined, and whether the segment has no owner to execute
+    /// the command.
     fn explain_owner(&self, tag: &TagPath) -> Vec<Explanation> {
         let mut explanations = Vec::new();
         if let Some(quarantine) = self.quarantined.get(tag.device()) {
@@ -127,16 +174,33 @@ impl Machine {
             explanations.push(Explanation::delays("device", message));
         }
         if self.ownership(tag.segment()).owner.is_none() {
-            let cause = self.placement(tag.segment()).map_or_else(String::new, |placement| format!(": {}", placement.summary));
-            explanations.push(Explanation::delays("owner", format!("{} has no owner{cause}", tag.segment())));
+            let cause = self
+                .placement(tag.segment())
+                .map_or_else(String::new, |placement| format!(": {}", placement.summary));
+            explanations.push(Explanation::delays(
+                "owner",
+                format!("{} has no owner{cause}", tag.segment()),
+            ));
         }
         explanations
     }
 }
 
 fn explain_limits(tag: &TagPath, spec: &TagSpec) -> Vec<Explanation> {
-    let limits = spec.limits.map(|limits| format!("{tag} accepts {} to {}", limits.min, limits.max));
-    let safe = spec.safe.as_ref().map(|safe| format!("the safe value {} may be set at any time", text::tag_value(Some(spec), safe)));
-    let with_unit = |message: String| Explanation::informs("limits", text::with_unit(&message, &spec.unit));
-    limits.map(with_unit).into_iter().chain(safe.map(|message| Explanation::informs("limits", message))).collect()
+    let limits = spec
+        .limits
+        .map(|limits| format!("{tag} accepts {} to {}", limits.min, limits.max));
+    let safe = spec.safe.as_ref().map(|safe| {
+        format!(
+            "the safe value {} may be set at any time",
+            text::tag_value(Some(spec), safe)
+        )
+    });
+    let with_unit =
+        |message: String| Explanation::informs("limits", text::with_unit(&message, &spec.unit));
+    limits
+        .map(with_unit)
+        .into_iter()
+        .chain(safe.map(|message| Explanation::informs("limits", message)))
+        .collect()
 }

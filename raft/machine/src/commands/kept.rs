@@ -1,7 +1,8 @@
 //! Undoes a setpoint of a kept tag that was never delivered. This applies from feature level 4 on.
 //!
-//! An actor or a program has no instrument, so each new process takes its state from the setpoints. It must not find a value whose sender
-//! was told that nothing was written. The command therefore carries the previous value, in [`TagCommand::probe_before`].
+//! An actor or a program has no instrument, so each new process takes its state from the setpoints.
+//! It must not find a value whose sender was told that nothing was written. The command therefore
+//! carries the previous value, in [`TagCommand::probe_before`].
 
 use crate::audit::SYSTEM_ACTOR;
 use crate::commands::CommandPhase;
@@ -18,50 +19,94 @@ const CONTROL_TAGS: [&str; 2] = ["running", "progress"];
 
 /// Returns whether a command in this state has left its tag unchanged.
 pub(crate) const fn is_undelivered(state: CommandState) -> bool {
-    matches!(state, CommandState::Expired | CommandState::Cancelled | CommandState::Failed)
+    matches!(
+        state,
+        CommandState::Expired | CommandState::Cancelled | CommandState::Failed
+    )
 }
 
 impl Machine {
     fn kept_spec(&self, tag: &TagPath) -> Option<&TagSpec> {
-        let (device, spec) = self.site.tag(tag).filter(|(device, _)| device.python.is_some())?;
+        let (device, spec) = self
+            .site
+            .tag(tag)
+            .filter(|(device, _)| device.python.is_some())?;
         let is_control_tag = device.has_program_tags() && CONTROL_TAGS.contains(&tag.tag());
-        if self.feature_level() < FeatureLevel::Four || is_control_tag || !is_program(&self.site, &Name::new(tag.device()).ok()?) {
+        if self.feature_level() < FeatureLevel::Four
+            || is_control_tag
+            || !is_program(&self.site, &Name::new(tag.device()).ok()?)
+        {
             return None;
         }
         Some(spec)
     }
 
-    /// Returns the value that a kept tag has now. Returns `None` if it has its default, or if it is another kind of tag.
+    /// Returns the value that a kept tag has now. Returns `None` if it has its default, or if it is
+    /// another kind of tag.
     pub(crate) fn kept_value(&self, tag: &TagPath) -> Option<Value> {
         let (spec, setpoint) = (self.kept_spec(tag)?, self.setpoints.get(tag)?);
-        if self.drifts.get(tag).is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. })) {
+        if self
+            .drifts
+            .get(tag)
+            .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }))
+        {
             return spec.safe.clone();
         }
         match setpoint.state {
-            CommandState::Committed => self.commands.get(&setpoint.command_id)?.probe_before.clone(),
+            CommandState::Committed => self
+                .commands
+                .get(&setpoint.command_id)?
+                .probe_before
+                .clone(),
             state if is_undelivered(state) => None,
             _ => Some(setpoint.value.clone()),
         }
     }
 
-    /// Makes the safe value that an interlock has written the previous value of a waiting setpoint. Its expiry must not undo the trip.
+    /// Makes the safe value that an interlock has written the previous value of a waiting setpoint.
+    /// Its expiry must not undo the trip.
     pub(crate) fn keep_safe_value(&mut self, tag: &TagPath, safe: &Value) {
-        let is_waiting =
-            self.kept_spec(tag).is_some() && self.setpoints.get(tag).is_some_and(|setpoint| setpoint.state == CommandState::Committed);
-        let Some(id) = self.outstanding_setpoint_command(tag).filter(|_| is_waiting) else { return };
-        let Some(mut record) = self.commands.remove(&id) else { return };
+        let is_waiting = self.kept_spec(tag).is_some()
+            && self
+                .setpoints
+                .get(tag)
+                .is_some_and(|setpoint| setpoint.state == CommandState::Committed);
+        let Some(id) = self
+            .outstanding_setpoint_command(tag)
+            .filter(|_| is_waiting)
+        else {
+            return;
+        };
+        let Some(mut record) = self.commands.remove(&id) else {
+            return;
+        };
         Arc::make_mut(&mut record).probe_before = Some(safe.clone());
         self.commands.insert(record, CommandPhase::Outstanding);
     }
 
-    /// Makes the previous value the setpoint again, if this command of a kept tag has just ended without being sent.
+    /// Makes the previous value the setpoint again, if this command of a kept tag has just ended
+    /// without being sent.
     pub(crate) fn undo_undelivered(&mut self, record: &TagCommand, effects: &mut Vec<Effect>) {
-        let Some(previous) = record.probe_before.as_ref().filter(|_| is_undelivered(record.state())) else { return };
-        let is_current = self.setpoints.get(&record.tag).is_some_and(|setpoint| is_set_by(setpoint, record));
-        let accepted = self.site.tag(&record.tag).and_then(|(_, spec)| spec.accept(previous).ok());
+        let Some(previous) = record
+            .probe_before
+            .as_ref()
+            .filter(|_| is_undelivered(record.state()))
+        else {
+            return;
+        };
+        let is_current = self
+            .setpoints
+            .get(&record.tag)
+            .is_some_and(|setpoint| is_set_by(setpoint, record));
+        let accepted = self
+            .site
+            .tag(&record.tag)
+            .and_then(|(_, spec)| spec.accept(previous).ok());
         if let Some(value) = accepted.filter(|_| is_current) {
             self.adopt_reading(&record.tag, value, (SYSTEM_ACTOR, ""), effects);
-            effects.push(Effect::TagChanged { tag: record.tag.clone() });
+            effects.push(Effect::TagChanged {
+                tag: record.tag.clone(),
+            });
         }
     }
 }

@@ -12,11 +12,12 @@
 //!   rejected, expired                                              at once, without being committed
 //! ```
 //!
-//! Actions follow the same transitions, with two differences: nothing supersedes an action, and an action is never sent before its
-//! `dispatched` report is committed.
+//! Actions follow the same transitions, with two differences: nothing supersedes an action, and an
+//! action is never sent before its `dispatched` report is committed.
 //!
-//! A report may be lost, so steps may be skipped. A step is never undone. `written` is the final state for a tag without verification:
-//! neither the tag nor a readback tag can be read, so nothing more will ever be known.
+//! A report may be lost, so steps may be skipped. A step is never undone. `written` is the final
+//! state for a tag without verification: neither the tag nor a readback tag can be read, so nothing
+//! more will ever be known.
 
 use crate::Machine;
 use crate::commands::CommandPhase;
@@ -25,7 +26,9 @@ use crate::reply::Effect;
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::text::MESSAGE_LEN_MAX;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, TagPath, Timestamp, Value};
+use labkeeper_model::{
+    CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, TagPath, Timestamp, Value,
+};
 use std::sync::Arc;
 
 /// One state transition of a command.
@@ -65,7 +68,8 @@ fn rank(state: CommandState) -> u8 {
     }
 }
 
-/// Returns whether the owner has work left for an action, or for the command that made a tag's current setpoint.
+/// Returns whether the owner has work left for an action, or for the command that made a tag's
+/// current setpoint.
 pub(crate) fn phase_by_state(site: &SiteSpec, record: &TagCommand) -> CommandPhase {
     match record.state() {
         CommandState::Committed | CommandState::Dispatched => CommandPhase::Outstanding,
@@ -79,57 +83,89 @@ fn is_verified_by_reading(site: &SiteSpec, record: &TagCommand) -> bool {
         let (device, tag) = site.tag(&record.tag)?;
         let (name, _) = device.tags.get_key_value(record.tag.tag())?;
         // Reading an action's own tag afterwards does not show whether the action was executed.
-        if record.kind == CommandKind::Action { tag.verify.clone() } else { tag.verification(name, record.accepted.as_ref()?) }
+        if record.kind == CommandKind::Action {
+            tag.verify.clone()
+        } else {
+            tag.verification(name, record.accepted.as_ref()?)
+        }
     };
     verification().is_some()
 }
 
-/// Returns whether a command made this setpoint. The id alone is not enough: a setpoint outlives the record of its command, and an evicted
-/// id may be reused for another request.
+/// Returns whether a command made this setpoint. The id alone is not enough: a setpoint outlives
+/// the record of its command, and an evicted id may be reused for another request.
 pub(crate) fn is_set_by(setpoint: &Setpoint, record: &TagCommand) -> bool {
     setpoint.command_id == record.id && setpoint.revision == record.revision
 }
 
 impl Machine {
-    /// Returns whether the owner has work left for a command. Of a tag's setpoint commands, only the one that made the current setpoint can
-    /// be outstanding.
+    /// Returns whether the owner has work left for a command. Of a tag's setpoint commands, only
+    /// the one that made the current setpoint can be outstanding.
     pub(crate) fn command_phase(&self, record: &TagCommand) -> CommandPhase {
         if record.kind == CommandKind::Action {
             return phase_by_state(&self.site, record);
         }
-        let is_latest = self.setpoints.get(&record.tag).is_some_and(|setpoint| is_set_by(setpoint, record));
-        if is_latest { phase_by_state(&self.site, record) } else { CommandPhase::Ended }
+        let is_latest = self
+            .setpoints
+            .get(&record.tag)
+            .is_some_and(|setpoint| is_set_by(setpoint, record));
+        if is_latest {
+            phase_by_state(&self.site, record)
+        } else {
+            CommandPhase::Ended
+        }
     }
 
     /// Returns the command that made a tag's current setpoint, if the owner has not finished it.
     pub(crate) fn outstanding_setpoint_command(&self, tag: &TagPath) -> Option<CommandId> {
         let setpoint = self.setpoints.get(tag)?;
         let record = self.commands.get(&setpoint.command_id)?;
-        (record.tag == *tag && is_set_by(setpoint, record) && self.commands.is_outstanding(record)).then_some(record.id)
+        (record.tag == *tag && is_set_by(setpoint, record) && self.commands.is_outstanding(record))
+            .then_some(record.id)
     }
 
-    /// Moves a command, and the setpoint that it made, to another state. A step's time is raised to that of the previous step if it is
-    /// earlier: the clocks of nodes differ, but the order of the steps is certain.
-    pub(crate) fn advance_command(&mut self, id: &CommandId, step: CommandStep, effects: &mut Vec<Effect>) {
-        let Some(mut record) = self.commands.remove(id) else { return };
+    /// Moves a command, and the setpoint that it made, to another state. A step's time is raised to
+    /// that of the previous step if it is earlier: the clocks of nodes differ, but the order of the
+    /// steps is certain.
+    pub(crate) fn advance_command(
+        &mut self,
+        id: &CommandId,
+        step: CommandStep,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(mut record) = self.commands.remove(id) else {
+            return;
+        };
         let before = record.state();
-        self.violation_log.check(is_valid_transition(before, step.state), Invariant::LifecycleForward, self.applied, || {
-            format!("command {id} from {before} to {}", step.state)
-        });
+        self.violation_log.check(
+            is_valid_transition(before, step.state),
+            Invariant::LifecycleForward,
+            self.applied,
+            || format!("command {id} from {before} to {}", step.state),
+        );
         let changed = Arc::make_mut(&mut record);
         let earliest = changed.steps.last().map_or(step.time, |last| last.1);
         changed.steps.push((step.state, step.time.max(earliest)));
-        changed.error = step.error.map(|(code, message)| (code, self.stored(message, MESSAGE_LEN_MAX)));
+        changed.error = step
+            .error
+            .map(|(code, message)| (code, self.stored(message, MESSAGE_LEN_MAX)));
         changed.owner = step.owner.or(changed.owner);
         if let Some(intent) = step.intent {
-            (changed.probe_before, changed.dispatched_epoch) = (intent.probe_before, Some(intent.epoch));
+            (changed.probe_before, changed.dispatched_epoch) =
+                (intent.probe_before, Some(intent.epoch));
         }
-        if let Some(setpoint) = self.setpoints.get_mut(&record.tag).filter(|setpoint| is_set_by(setpoint, &record)) {
+        if let Some(setpoint) = self
+            .setpoints
+            .get_mut(&record.tag)
+            .filter(|setpoint| is_set_by(setpoint, &record))
+        {
             Arc::make_mut(setpoint).state = step.state;
         }
         self.audit_outcome(&record);
         let phase = self.command_phase(&record);
-        let may_undo = before == CommandState::Committed && record.kind == CommandKind::Setpoint && record.probe_before.is_some();
+        let may_undo = before == CommandState::Committed
+            && record.kind == CommandKind::Setpoint
+            && record.probe_before.is_some();
         // A ramp that has started may have taken a step.
         let unsent = (may_undo && self.ramp_of(&record).is_none()).then(|| Arc::clone(&record));
         self.commands.insert(record, phase);
@@ -141,8 +177,20 @@ impl Machine {
     }
 
     /// Ends a command by the state machine's own decision, without a report from an owner.
-    pub(crate) fn end_command(&mut self, id: &CommandId, state: CommandState, error: (ErrorCode, Message), effects: &mut Vec<Effect>) {
-        let step = CommandStep { state, time: self.time, error: Some(error), owner: None, intent: None };
+    pub(crate) fn end_command(
+        &mut self,
+        id: &CommandId,
+        state: CommandState,
+        error: (ErrorCode, Message),
+        effects: &mut Vec<Effect>,
+    ) {
+        let step = CommandStep {
+            state,
+            time: self.time,
+            error: Some(error),
+            owner: None,
+            intent: None,
+        };
         self.advance_command(id, step, effects);
     }
 }
@@ -150,24 +198,58 @@ impl Machine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use CommandState::{Cancelled, Committed, Dispatched, Expired, Failed, Superseded, Unknown, Verified, VerifyFailed, Written};
+    use CommandState::{
+        Cancelled, Committed, Dispatched, Expired, Failed, Superseded, Unknown, Verified,
+        VerifyFailed, Written,
+    };
 
     #[test]
     fn states_only_go_forward_and_end_once() {
         for from in CommandState::ALL {
             for to in CommandState::ALL {
                 let expected = match from {
-                    Committed => {
-                        [Dispatched, Written, Verified, Expired, Superseded, Cancelled, Failed, VerifyFailed, Unknown].contains(&to)
-                    }
-                    Dispatched => [Written, Verified, Superseded, Cancelled, Failed, VerifyFailed, Unknown].contains(&to),
-                    Written => [Verified, Superseded, Cancelled, Failed, VerifyFailed, Unknown].contains(&to),
+                    Committed => [
+                        Dispatched,
+                        Written,
+                        Verified,
+                        Expired,
+                        Superseded,
+                        Cancelled,
+                        Failed,
+                        VerifyFailed,
+                        Unknown,
+                    ]
+                    .contains(&to),
+                    Dispatched => [
+                        Written,
+                        Verified,
+                        Superseded,
+                        Cancelled,
+                        Failed,
+                        VerifyFailed,
+                        Unknown,
+                    ]
+                    .contains(&to),
+                    Written => [
+                        Verified,
+                        Superseded,
+                        Cancelled,
+                        Failed,
+                        VerifyFailed,
+                        Unknown,
+                    ]
+                    .contains(&to),
                     _ => continue,
                 };
                 assert_eq!(is_valid_transition(from, to), expected, "{from} -> {to}");
             }
             if from.is_terminal() {
-                assert!(CommandState::ALL.iter().all(|to| !is_valid_transition(from, *to)), "{from} is an end");
+                assert!(
+                    CommandState::ALL
+                        .iter()
+                        .all(|to| !is_valid_transition(from, *to)),
+                    "{from} is an end"
+                );
             }
         }
     }

@@ -1,18 +1,23 @@
-//! The table of tag commands. It makes retries idempotent, and lists the work that each owner has left to do.
+//! The table of tag commands. It makes retries idempotent, and lists the work that each owner has
+//! left to do.
 //!
 //! ```text
 //!  insert --> outstanding (per segment, by log index; by deadline until started) --> ended (by age) --> evicted
 //! ```
 //!
-//! Every lookup has an ordered index beside the records, so nothing is scanned. A command is removed from all indexes before it is changed,
-//! and inserted again afterwards. An index therefore cannot keep a stale key.
+//! Every lookup has an ordered index beside the records, so nothing is scanned. A command is
+//! removed from all indexes before it is changed, and inserted again afterwards. An index therefore
+//! cannot keep a stale key.
 //!
-//! **When a command may be evicted.** A client retries the identical request until it gets a response. The retry is harmless while the id
-//! is in the table. It is also harmless after the deadline, because it is then rejected as expired. So a command's age counts from its last
-//! step *or its deadline, whichever is later*. When the table is full, the oldest command by this measure is evicted first. With the usual
-//! deadline of ten seconds, retries are safe up to 100,000 / 10 s = 10,000 commands a second for the whole site.
+//! **When a command may be evicted.** A client retries the identical request until it gets a
+//! response. The retry is harmless while the id is in the table. It is also harmless after the
+//! deadline, because it is then rejected as expired. So a command's age counts from its last step
+//! *or its deadline, whichever is later*. When the table is full, the oldest command by this
+//! measure is evicted first. With the usual deadline of ten seconds, retries are safe up to 100,000
+//! / 10 s = 10,000 commands a second for the whole site.
 //!
-//! This module does not look at the site configuration or at owners. The caller states whether an inserted command is outstanding.
+//! This module does not look at the site configuration or at owners. The caller states whether an
+//! inserted command is outstanding.
 
 pub(crate) mod admission;
 pub mod control_lock;
@@ -33,32 +38,37 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of stored commands. It is exceeded only if more commands than that are outstanding (there is at most one outstanding
-/// setpoint command per tag, and a site has at most 100,000 tags). A packed setpoint takes about 300 bytes with its indexes, and an action
-/// about 800. If every text has its maximum length, a record takes 3 KB and a full table takes 300 MB.
+/// Maximum number of stored commands. It is exceeded only if more commands than that are
+/// outstanding (there is at most one outstanding setpoint command per tag, and a site has at most
+/// 100,000 tags). A packed setpoint takes about 300 bytes with its indexes, and an action
+/// about 800. If every text has its maximum length, a record takes 3 KB and a full table takes
+/// 300 MB.
 pub const COMMANDS_MAX: usize = 100_000;
 
-/// Maximum total size of the stored arguments, results and progress reports. Beyond it, the table counts as full. It holds 11,000 commands
-/// of the largest size, and keeps a full table below the size limit of a snapshot.
+/// Maximum total size of the stored arguments, results and progress reports. Beyond it, the table
+/// counts as full. It holds 11,000 commands of the largest size, and keeps a full table below the
+/// size limit of a snapshot.
 const CALL_BYTES_MAX: usize = 100_000_000;
 
-/// Minimum time for which an ended command is kept, unless the table is full. It is one day, so that a script that was interrupted in the
-/// evening can query the outcome in the morning.
+/// Minimum time for which an ended command is kept, unless the table is full. It is one day, so
+/// that a script that was interrupted in the evening can query the outcome in the morning.
 pub const RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 /// How far in the future a deadline may be. Commands are not meant for scheduling work days ahead.
 pub const DEADLINE_AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Maximum number of tag commands that one log command evicts because of their age. Most log commands insert at most one tag command, so
-/// evicting two shrinks the table whenever it holds old commands. The limit keeps one entry from doing all the work after a jump in time.
+/// Maximum number of tag commands that one log command evicts because of their age. Most log
+/// commands insert at most one tag command, so evicting two shrinks the table whenever it holds old
+/// commands. The limit keeps one entry from doing all the work after a jump in time.
 const EVICT_PER_ENTRY_MAX: usize = 2;
 
 /// A table with fewer commands is not packed. It takes less than 1 MB.
 const PACKED_TABLE_MIN: usize = 1_000;
-/// How many records one log command examines for packing. One pass over a full table then takes about 2,000 log commands, so about 2 % of
-/// the records are not packed.
+/// How many records one log command examines for packing. One pass over a full table then takes
+/// about 2,000 log commands, so about 2 % of the records are not packed.
 const PACK_VISITS_MAX: usize = 64;
-/// How many records one log command packs. A setpoint adds one record and may unpack one, so twice that number catches up.
+/// How many records one log command packs. A setpoint adds one record and may unpack one, so twice
+/// that number catches up.
 const PACKS_MAX: usize = 4;
 
 /// Whether the owner still has work to do for a command.
@@ -85,10 +95,16 @@ pub(crate) struct CommandTable {
 }
 
 impl CommandTable {
-    /// Builds a table from records. If two have the same id, the later one wins. Each index is sorted once, which is much faster than
-    /// inserting the records one by one.
-    pub(crate) fn from_records(records: impl IntoIterator<Item = StoredCommand>, phase_of: impl Fn(&TagCommand) -> CommandPhase) -> Self {
-        let records: BTreeMap<_, _> = records.into_iter().map(|stored| (stored.id(), stored)).collect();
+    /// Builds a table from records. If two have the same id, the later one wins. Each index is
+    /// sorted once, which is much faster than inserting the records one by one.
+    pub(crate) fn from_records(
+        records: impl IntoIterator<Item = StoredCommand>,
+        phase_of: impl Fn(&TagCommand) -> CommandPhase,
+    ) -> Self {
+        let records: BTreeMap<_, _> = records
+            .into_iter()
+            .map(|stored| (stored.id(), stored))
+            .collect();
         let mut commands = Self::default();
         let (mut by_log, mut ended) = (Vec::new(), Vec::new());
         for record in records.values().filter_map(StoredCommand::load) {
@@ -99,7 +115,12 @@ impl CommandTable {
                 CommandPhase::Outstanding => commands.index_outstanding(&record),
             }
         }
-        Self { records, by_log: by_log.into_iter().collect(), ended: ended.into_iter().collect(), ..commands }
+        Self {
+            records,
+            by_log: by_log.into_iter().collect(),
+            ended: ended.into_iter().collect(),
+            ..commands
+        }
     }
 
     pub(crate) fn get(&self, id: &CommandId) -> Option<&Arc<TagCommand>> {
@@ -125,28 +146,47 @@ impl CommandTable {
     }
 
     pub(crate) fn newest_actions_first(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
-        self.by_log.iter().rev().filter_map(|(_, id)| self.records.get(id)?.action())
+        self.by_log
+            .iter()
+            .rev()
+            .filter_map(|(_, id)| self.records.get(id)?.action())
     }
 
     pub(crate) fn newest_first(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
         self.by_log.iter().rev().filter_map(|(_, id)| self.get(id))
     }
 
-    pub(crate) fn outstanding<'a>(&'a self, segment: &str) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
+    pub(crate) fn outstanding<'a>(
+        &'a self,
+        segment: &str,
+    ) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
         self.outstanding_from(segment, 0)
     }
 
-    pub(crate) fn outstanding_from<'a>(&'a self, segment: &str, from: LogIndex) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
-        let keys = self.outstanding.get(segment).map(|set| set.range((from, CommandId([0; 16]))..));
-        keys.into_iter().flatten().filter_map(|(_, id)| self.get(id))
+    pub(crate) fn outstanding_from<'a>(
+        &'a self,
+        segment: &str,
+        from: LogIndex,
+    ) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
+        let keys = self
+            .outstanding
+            .get(segment)
+            .map(|set| set.range((from, CommandId([0; 16]))..));
+        keys.into_iter()
+            .flatten()
+            .filter_map(|(_, id)| self.get(id))
     }
 
     pub(crate) fn all_outstanding(&self) -> impl Iterator<Item = &Arc<TagCommand>> {
-        self.outstanding.keys().flat_map(|segment| self.outstanding(segment))
+        self.outstanding
+            .keys()
+            .flat_map(|segment| self.outstanding(segment))
     }
 
     pub(crate) fn is_outstanding(&self, record: &TagCommand) -> bool {
-        self.outstanding.get(record.tag.segment()).is_some_and(|set| set.contains(&(record.log_index, record.id)))
+        self.outstanding
+            .get(record.tag.segment())
+            .is_some_and(|set| set.contains(&(record.log_index, record.id)))
     }
 
     /// Returns the commands that have not been started, with their deadlines, earliest first.
@@ -156,7 +196,11 @@ impl CommandTable {
 
     /// Returns the commands that have not been started and whose deadline is `now` or earlier.
     pub(crate) fn overdue(&self, now: Timestamp) -> Vec<CommandId> {
-        self.waiting.iter().take_while(|(deadline, _)| *deadline <= now).map(|(_, id)| *id).collect()
+        self.waiting
+            .iter()
+            .take_while(|(deadline, _)| *deadline <= now)
+            .map(|(_, id)| *id)
+            .collect()
     }
 
     /// Inserts a command, and replaces any command with the same id.
@@ -179,7 +223,8 @@ impl CommandTable {
         if let Some(set) = self.outstanding.get_mut(segment) {
             set.insert(key);
         } else {
-            self.outstanding.insert(segment.to_owned(), BTreeSet::from([key]));
+            self.outstanding
+                .insert(segment.to_owned(), BTreeSet::from([key]));
         }
         if record.state() == CommandState::Committed {
             self.waiting.insert((record.deadline, record.id));
@@ -188,7 +233,9 @@ impl CommandTable {
 
     /// Changes the arguments, progress or result of a command.
     pub(crate) fn update_call(&mut self, id: &CommandId, update: impl FnOnce(&mut ActionCall)) {
-        let Some(mut record) = self.records.remove(id).and_then(|stored| stored.load()) else { return };
+        let Some(mut record) = self.records.remove(id).and_then(|stored| stored.load()) else {
+            return;
+        };
         let before = record.call.bytes();
         update(&mut Arc::make_mut(&mut record).call);
         self.call_bytes = self.call_bytes.saturating_sub(before) + record.call.bytes();
@@ -211,9 +258,12 @@ impl CommandTable {
         Some(record)
     }
 
-    /// Evicts ended commands: all that exceed the capacity, and a few of those that are older than [`RETENTION`].
+    /// Evicts ended commands: all that exceed the capacity, and a few of those that are older than
+    /// [`RETENTION`].
     pub(crate) fn evict(&mut self, now: Timestamp) {
-        while (self.records.len() > COMMANDS_MAX || self.call_bytes > CALL_BYTES_MAX) && self.evict_oldest(|_| true) {}
+        while (self.records.len() > COMMANDS_MAX || self.call_bytes > CALL_BYTES_MAX)
+            && self.evict_oldest(|_| true)
+        {}
         for _ in 0..EVICT_PER_ENTRY_MAX {
             if !self.evict_oldest(|from| from.saturating_add(RETENTION) < now) {
                 break;
@@ -222,7 +272,14 @@ impl CommandTable {
     }
 
     fn evict_oldest(&mut self, may_evict: impl Fn(Timestamp) -> bool) -> bool {
-        let Some((_, id)) = self.ended.first().copied().filter(|(from, _)| may_evict(*from)) else { return false };
+        let Some((_, id)) = self
+            .ended
+            .first()
+            .copied()
+            .filter(|(from, _)| may_evict(*from))
+        else {
+            return false;
+        };
         self.remove(&id).is_some()
     }
 
@@ -245,17 +302,31 @@ impl CommandTable {
     /// Checks that the indexes match the records exactly, given the phase of each command.
     pub(crate) fn indexes_agree(&self, phase_of: impl Fn(&TagCommand) -> CommandPhase) -> bool {
         let rebuilt = Self::from_records(self.stored().cloned(), phase_of);
-        (&rebuilt.by_log, &rebuilt.outstanding, &rebuilt.waiting, &rebuilt.ended, rebuilt.call_bytes)
-            == (&self.by_log, &self.outstanding, &self.waiting, &self.ended, self.call_bytes)
+        (
+            &rebuilt.by_log,
+            &rebuilt.outstanding,
+            &rebuilt.waiting,
+            &rebuilt.ended,
+            rebuilt.call_bytes,
+        ) == (
+            &self.by_log,
+            &self.outstanding,
+            &self.waiting,
+            &self.ended,
+            self.call_bytes,
+        )
     }
 }
 
-/// Returns the time from which an identical retry of an ended command is harmless even without its record: the later of its end and its
-/// deadline. A rejected request may have a deadline in the far future, so the deadline is capped at the latest that could have been
-/// accepted.
+/// Returns the time from which an identical retry of an ended command is harmless even without its
+/// record: the later of its end and its deadline. A rejected request may have a deadline in the far
+/// future, so the deadline is capped at the latest that could have been accepted.
 fn retry_safe_from(record: &TagCommand) -> Timestamp {
-    let time = |step: Option<&(CommandState, Timestamp)>| step.map_or(Timestamp::default(), |step| step.1);
-    let deadline = record.deadline.min(time(record.steps.first()).saturating_add(DEADLINE_AHEAD_MAX));
+    let time =
+        |step: Option<&(CommandState, Timestamp)>| step.map_or(Timestamp::default(), |step| step.1);
+    let deadline = record
+        .deadline
+        .min(time(record.steps.first()).saturating_add(DEADLINE_AHEAD_MAX));
     time(record.steps.last()).max(deadline)
 }
 

@@ -1,7 +1,10 @@
-//! Packs a setpoint command into a few bytes. The bytes stay in this process's memory, so their layout may change in any version.
+//! Packs a setpoint command into a few bytes. The bytes stay in this process's memory, so their
+//! layout may change in any version.
 
 use crate::state::{ActionCall, CommandKind, TagCommand};
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, Revision, TagPath, Timestamp, Value};
+use labkeeper_model::{
+    CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, Revision, TagPath, Timestamp, Value,
+};
 
 /// Packs the fields that a setpoint uses. The first 16 bytes are the id.
 pub(super) fn pack(record: &TagCommand) -> Vec<u8> {
@@ -13,14 +16,18 @@ pub(super) fn pack(record: &TagCommand) -> Vec<u8> {
     out.value(&record.requested);
     out.optional(record.accepted.as_ref(), Writer::value);
     out.number(record.revision.0);
-    out.optional(record.expected_revision.map(|revision| revision.0), Writer::number);
+    out.optional(
+        record.expected_revision.map(|revision| revision.0),
+        Writer::number,
+    );
     out.text(&record.actor);
     out.text(&record.reason);
     out.number(record.log_index);
     out.steps(&record.steps, record.deadline);
     out.optional(record.error.as_ref(), |out, (code, message)| {
         out.number(code.number().into());
-        out.variant(message.has_id().into()).text(message.as_stored());
+        out.variant(message.has_id().into())
+            .text(message.as_stored());
     });
     out.optional(record.owner.map(|owner| owner.0), Writer::number);
     out.optional(record.ramp_per_s, Writer::float);
@@ -109,7 +116,8 @@ impl Writer {
     fn steps(&mut self, steps: &[(CommandState, Timestamp)], mut previous: Timestamp) {
         self.number(steps.len() as u64);
         for &(state, time) in steps {
-            self.variant(state as u8).signed(time.0.wrapping_sub(previous.0));
+            self.variant(state as u8)
+                .signed(time.0.wrapping_sub(previous.0));
             previous = time;
         }
     }
@@ -150,7 +158,11 @@ impl<'b> Reader<'b> {
     }
 
     fn optional<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
-        if self.byte()? == 0 { Some(None) } else { read(self).map(Some) }
+        if self.byte()? == 0 {
+            Some(None)
+        } else {
+            read(self).map(Some)
+        }
     }
 
     fn value(&mut self) -> Option<Value> {
@@ -169,7 +181,12 @@ impl<'b> Reader<'b> {
         for _ in 0..self.number()? {
             let variant = self.byte()?;
             time = Timestamp(time.0.wrapping_add(self.signed()?));
-            steps.push((CommandState::ALL.into_iter().find(|state| *state as u8 == variant)?, time));
+            steps.push((
+                CommandState::ALL
+                    .into_iter()
+                    .find(|state| *state as u8 == variant)?,
+                time,
+            ));
         }
         Some(steps)
     }

@@ -1,12 +1,13 @@
 //! Applies owners' reports on tag commands, and expires commands that were not started in time.
 //!
-//! A report is accepted only from the segment's current owner under the current epoch. After a takeover, the previous owner's reports about
-//! a device cannot be trusted. A refused report changes nothing and is only counted. An owner that learns of a refusal reads the state
-//! again.
+//! A report is accepted only from the segment's current owner under the current epoch. After a
+//! takeover, the previous owner's reports about a device cannot be trusted. A refused report
+//! changes nothing and is only counted. An owner that learns of a refusal reads the state again.
 //!
-//! `expired` guarantees that nothing was written, and an owner writes a setpoint before it reports the write. So in an owned segment, only
-//! the owner ends a command as expired. In an unowned segment, [`LogCommand::ExpireCommands`] ends it as expired, but only if it is an
-//! action or if the segment never had an owner. Otherwise the outcome is unknown.
+//! `expired` guarantees that nothing was written, and an owner writes a setpoint before it reports
+//! the write. So in an owned segment, only the owner ends a command as expired. In an unowned
+//! segment, [`LogCommand::ExpireCommands`] ends it as expired, but only if it is an action or if
+//! the segment never had an owner. Otherwise the outcome is unknown.
 //!
 //! [`LogCommand::ExpireCommands`]: crate::LogCommand::ExpireCommands
 
@@ -21,12 +22,18 @@ use crate::text::{MESSAGE_LEN_MAX, truncate};
 use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, msg};
 use std::time::Duration;
 
-/// How far an owner's clock may be ahead of the site time. A later step time is clamped to this bound. Clocks usually differ by
-/// milliseconds, and badly synchronized ones by seconds. Without a bound, one broken clock would keep its commands in the table for years.
+/// How far an owner's clock may be ahead of the site time. A later step time is clamped to this
+/// bound. Clocks usually differ by milliseconds, and badly synchronized ones by seconds. Without a
+/// bound, one broken clock would keep its commands in the table for years.
 const CLOCK_AHEAD_MAX: Duration = Duration::from_secs(60);
 
 impl Machine {
-    pub(crate) fn report_commands(&mut self, node: NodeId, reports: &[CommandReport], effects: &mut Vec<Effect>) -> Reply {
+    pub(crate) fn report_commands(
+        &mut self,
+        node: NodeId,
+        reports: &[CommandReport],
+        effects: &mut Vec<Effect>,
+    ) -> Reply {
         let mut refused: u32 = 0;
         for report in reports {
             if self.is_valid_command_report(node, report) {
@@ -39,22 +46,35 @@ impl Machine {
         Reply::Reported { refused }
     }
 
-    /// Returns whether a report is about an outstanding command, comes from the segment's current owner and epoch, and is a valid
-    /// transition.
+    /// Returns whether a report is about an outstanding command, comes from the segment's current
+    /// owner and epoch, and is a valid transition.
     fn is_valid_command_report(&self, node: NodeId, report: &CommandReport) -> bool {
-        let Some(record) = self.commands.get(&report.id) else { return false };
+        let Some(record) = self.commands.get(&report.id) else {
+            return false;
+        };
         let ownership = self.stored_ownership(record.tag.segment());
         ownership.owner == Some(node)
             && ownership.epoch == report.epoch
             && self.commands.is_outstanding(record)
-            && (is_reportable(report.state) || (report.state == CommandState::Cancelled && record.call.stop_requested_by.is_some()))
+            && (is_reportable(report.state)
+                || (report.state == CommandState::Cancelled
+                    && record.call.stop_requested_by.is_some()))
             && (is_valid_transition(record.state(), report.state) || is_progress(record, report))
     }
 
-    fn apply_command_report(&mut self, node: NodeId, report: &CommandReport, effects: &mut Vec<Effect>) {
-        let Some(record) = self.commands.get(&report.id) else { return };
+    fn apply_command_report(
+        &mut self,
+        node: NodeId,
+        report: &CommandReport,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(record) = self.commands.get(&report.id) else {
+            return;
+        };
         if is_progress(record, report) {
-            self.commands.update_call(&report.id, |call| call.progress = truncate(report.output.clone(), MESSAGE_LEN_MAX));
+            self.commands.update_call(&report.id, |call| {
+                call.progress = truncate(report.output.clone(), MESSAGE_LEN_MAX)
+            });
             effects.push(Effect::CommandChanged { id: report.id });
             return;
         }
@@ -62,26 +82,52 @@ impl Machine {
             && !report.assignments.is_empty()
             && let Err(cause) = self.store_assignments(&report.id, &report.assignments, effects)
         {
-            self.end_command(&report.id, CommandState::Unknown, (ErrorCode::OutcomeUnknown, msg!(assignment_refused, cause)), effects);
+            self.end_command(
+                &report.id,
+                CommandState::Unknown,
+                (ErrorCode::OutcomeUnknown, msg!(assignment_refused, cause)),
+                effects,
+            );
             return;
         }
         // The driver's runtime rejects a longer result. Truncating it would give invalid JSON.
-        if report.state == CommandState::Written && (1..=ACTION_JSON_BYTES_MAX).contains(&report.output.len()) {
-            self.commands.update_call(&report.id, |call| call.result.clone_from(&report.output));
+        if report.state == CommandState::Written
+            && (1..=ACTION_JSON_BYTES_MAX).contains(&report.output.len())
+        {
+            self.commands
+                .update_call(&report.id, |call| call.result.clone_from(&report.output));
         }
         let time = report.time.min(self.time.saturating_add(CLOCK_AHEAD_MAX));
         let reported = report.error.clone().map(|(code, text)| (code, text.into()));
         let error = default_error(report.state).map(|default| reported.unwrap_or(default));
-        if let (CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired, Some((_, cause))) = (report.state, &error) {
+        if let (
+            CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired,
+            Some((_, cause)),
+        ) = (report.state, &error)
+        {
             self.raise_ramp_failed(&report.id, cause, effects);
         }
         let probe_before = report.probe_before.clone().filter(is_storable);
-        let intent = (report.state == CommandState::Dispatched).then_some(DispatchIntent { epoch: report.epoch, probe_before });
-        self.advance_command(&report.id, CommandStep { state: report.state, time, error, owner: Some(node), intent }, effects);
+        let intent = (report.state == CommandState::Dispatched).then_some(DispatchIntent {
+            epoch: report.epoch,
+            probe_before,
+        });
+        self.advance_command(
+            &report.id,
+            CommandStep {
+                state: report.state,
+                time,
+                error,
+                owner: Some(node),
+                intent,
+            },
+            effects,
+        );
     }
 
-    /// Ends the overdue commands of unowned segments. If a segment has an owner, only that owner knows whether it has started a command,
-    /// even while it is unreachable. Its own report then ends the command.
+    /// Ends the overdue commands of unowned segments. If a segment has an owner, only that owner
+    /// knows whether it has started a command, even while it is unreachable. Its own report then
+    /// ends the command.
     pub(crate) fn expire_commands(&mut self, effects: &mut Vec<Effect>) -> Reply {
         for id in self.commands.overdue(self.time) {
             self.expire_command(&id, effects);
@@ -90,40 +136,61 @@ impl Machine {
     }
 
     fn expire_command(&mut self, id: &CommandId, effects: &mut Vec<Effect>) {
-        let Some(record) = self.commands.get(id) else { return };
+        let Some(record) = self.commands.get(id) else {
+            return;
+        };
         let segment = record.tag.segment();
         let ownership = self.stored_ownership(segment);
         if ownership.owner.is_some() {
             return;
         }
         let (state, code, circumstance) = if ownership.epoch == Epoch(0) {
-            (CommandState::Expired, ErrorCode::Expired, msg!(before_first_owner, segment))
+            (
+                CommandState::Expired,
+                ErrorCode::Expired,
+                msg!(before_first_owner, segment),
+            )
         } else if record.kind == CommandKind::Action && !self.is_stop(record) {
             // An action is sent only after its owner's `dispatched` report is committed.
-            (CommandState::Expired, ErrorCode::Expired, msg!(before_owner_started, segment))
+            (
+                CommandState::Expired,
+                ErrorCode::Expired,
+                msg!(before_owner_started, segment),
+            )
         } else {
             let circumstance = msg!(while_without_owner, segment);
-            (CommandState::Unknown, ErrorCode::OutcomeUnknown, circumstance)
+            (
+                CommandState::Unknown,
+                ErrorCode::OutcomeUnknown,
+                circumstance,
+            )
         };
         let message = msg!(deadline_passed, record.tag, circumstance);
         self.end_command(id, state, (code, message), effects);
     }
 }
 
-/// Returns whether a report gives the progress of a running action, and comes from the owner that started it.
+/// Returns whether a report gives the progress of a running action, and comes from the owner that
+/// started it.
 fn is_progress(record: &TagCommand, report: &CommandReport) -> bool {
-    let is_running = record.kind == CommandKind::Action && record.state() == CommandState::Dispatched;
-    is_running && record.dispatched_epoch == Some(report.epoch) && report.state == CommandState::Dispatched && !report.output.is_empty()
+    let is_running =
+        record.kind == CommandKind::Action && record.state() == CommandState::Dispatched;
+    is_running
+        && record.dispatched_epoch == Some(report.epoch)
+        && report.state == CommandState::Dispatched
+        && !report.output.is_empty()
 }
 
 /// Returns whether an owner may report this state. The state machine decides on the other states.
 fn is_reportable(state: CommandState) -> bool {
-    matches!(state, CommandState::Dispatched | CommandState::Written | CommandState::Verified)
-        || (state != CommandState::Cancelled && default_error(state).is_some())
+    matches!(
+        state,
+        CommandState::Dispatched | CommandState::Written | CommandState::Verified
+    ) || (state != CommandState::Cancelled && default_error(state).is_some())
 }
 
-/// Returns the default error code for a failure that an owner reports without a code. Returns `None` if the state is not a failure that an
-/// owner may report.
+/// Returns the default error code for a failure that an owner reports without a code. Returns
+/// `None` if the state is not a failure that an owner may report.
 fn default_error(state: CommandState) -> Option<(ErrorCode, Message)> {
     match state {
         CommandState::Expired => Some((ErrorCode::Expired, msg!(reported_expired))),

@@ -8,10 +8,12 @@
 //!                         \- invalid --------------> rejected or expired: stored with its error, so that a retry gets the same result
 //! ```
 //!
-//! Two requests are *the same* if their tag, value and expected revision are equal. The deadline, actor and reason may differ between
-//! retries: a client may note that it is retrying without asking for anything different.
+//! Two requests are *the same* if their tag, value and expected revision are equal. The deadline,
+//! actor and reason may differ between retries: a client may note that it is retrying without
+//! asking for anything different.
 //!
-//! `lifecycle` defines the later states of a committed command, and `report` applies the owner's reports on it.
+//! `lifecycle` defines the later states of a committed command, and `report` applies the owner's
+//! reports on it.
 
 use crate::commands::{CommandPhase, DEADLINE_AHEAD_MAX};
 use crate::invariant::Invariant;
@@ -19,7 +21,9 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
 use crate::{FeatureLevel, Machine, RequestOrigin, SetpointRequest};
-use labkeeper_model::{CommandId, CommandState, ErrorCode, Message, Revision, TagPath, Timestamp, Value, joined, msg};
+use labkeeper_model::{
+    CommandId, CommandState, ErrorCode, Message, Revision, TagPath, Timestamp, Value, joined, msg,
+};
 use std::sync::Arc;
 
 /// The reason why a request is stored as rejected or expired instead of committed.
@@ -37,7 +41,10 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         if request.id == CommandId([0; 16]) {
-            return Err(Rejection::new(ErrorCode::BadCommandId, msg!(command_id_is_zero)));
+            return Err(Rejection::new(
+                ErrorCode::BadCommandId,
+                msg!(command_id_is_zero),
+            ));
         }
         if let Some(existing) = self.commands.get(&request.id) {
             return check_retry(existing, &request).map(Reply::Command);
@@ -45,7 +52,10 @@ impl Machine {
         check_text_lengths(&request, &origin)?;
         let validated = self.validate_setpoint(&request, &origin);
         self.consume_selection(&request.tag, &request.id);
-        let refusal = validated.as_ref().err().map(|refusal| refusal.message.clone());
+        let refusal = validated
+            .as_ref()
+            .err()
+            .map(|refusal| refusal.message.clone());
         let record = match validated {
             Ok(accepted) => self.commit_setpoint(request, origin, accepted, effects),
             Err(refusal) => self.refuse_setpoint(request, origin, refusal, effects),
@@ -53,42 +63,85 @@ impl Machine {
         Ok(self.command_reply(record, refusal))
     }
 
-    /// Returns the reply for a new command. Below feature level 4 the stored refusal has no id, so the reply gets the one that has.
-    pub(crate) fn command_reply(&self, mut record: Arc<TagCommand>, refusal: Option<Message>) -> Reply {
+    /// Returns the reply for a new command. Below feature level 4 the stored refusal has no id, so
+    /// the reply gets the one that has.
+    pub(crate) fn command_reply(
+        &self,
+        mut record: Arc<TagCommand>,
+        refusal: Option<Message>,
+    ) -> Reply {
         if let Some(message) = refusal.filter(|_| self.feature_level() < FeatureLevel::Four) {
-            let error = record.error.as_ref().map(|(code, _)| (*code, text::stored(message, FeatureLevel::Four, MESSAGE_LEN_MAX)));
+            let error = record.error.as_ref().map(|(code, _)| {
+                (
+                    *code,
+                    text::stored(message, FeatureLevel::Four, MESSAGE_LEN_MAX),
+                )
+            });
             Arc::make_mut(&mut record).error = error;
         }
         Reply::Command(record)
     }
 
     /// Validates a request, and returns the value converted to the tag's type.
-    fn validate_setpoint(&self, request: &SetpointRequest, origin: &RequestOrigin) -> Result<Value, CommandRefusal> {
-        let rejected = |code, message| CommandRefusal { state: CommandState::Rejected, code, message };
+    fn validate_setpoint(
+        &self,
+        request: &SetpointRequest,
+        origin: &RequestOrigin,
+    ) -> Result<Value, CommandRefusal> {
+        let rejected = |code, message| CommandRefusal {
+            state: CommandState::Rejected,
+            code,
+            message,
+        };
         let tag = &request.tag;
-        let (_, spec) = self.site.tag(tag).ok_or_else(|| rejected(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
+        let (_, spec) = self
+            .site
+            .tag(tag)
+            .ok_or_else(|| rejected(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
         if spec.action.is_some() {
             return Err(rejected(ErrorCode::TagIsAction, msg!(tag_is_action, tag)));
         }
-        if request.ramp_per_s.is_some_and(|rate| !rate.is_finite() || rate <= 0.0)
+        if request
+            .ramp_per_s
+            .is_some_and(|rate| !rate.is_finite() || rate <= 0.0)
             || (request.ramp_per_s.is_some() && !spec.value_type.is_number())
         {
             return Err(rejected(ErrorCode::BadRamp, msg!(invalid_ramp_rate, tag)));
         }
-        let accepted = self.admit_write((tag, spec), &request.value, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
-        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
-        self.check_repeated_start(tag, &accepted).map_err(|(code, message)| rejected(code, message))?;
-        let revision = self.setpoints.get(tag).map_or(Revision(0), |setpoint| setpoint.revision);
-        if let Some(expected) = request.expected_revision.filter(|expected| *expected != revision) {
-            return Err(rejected(ErrorCode::RevisionConflict, msg!(revision_conflict, tag, revision, expected)));
+        let accepted = self
+            .admit_write((tag, spec), &request.value, &origin.actor)
+            .map_err(|(code, message)| rejected(code, message))?;
+        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor)
+            .map_err(|(code, message)| rejected(code, message))?;
+        self.check_repeated_start(tag, &accepted)
+            .map_err(|(code, message)| rejected(code, message))?;
+        let revision = self
+            .setpoints
+            .get(tag)
+            .map_or(Revision(0), |setpoint| setpoint.revision);
+        if let Some(expected) = request
+            .expected_revision
+            .filter(|expected| *expected != revision)
+        {
+            return Err(rejected(
+                ErrorCode::RevisionConflict,
+                msg!(revision_conflict, tag, revision, expected),
+            ));
         }
         if request.deadline > self.time.saturating_add(DEADLINE_AHEAD_MAX) {
             let hours = DEADLINE_AHEAD_MAX.as_secs() / 3600;
-            return Err(rejected(ErrorCode::BadDeadline, msg!(deadline_too_far, tag, hours)));
+            return Err(rejected(
+                ErrorCode::BadDeadline,
+                msg!(deadline_too_far, tag, hours),
+            ));
         }
         if request.deadline <= self.time {
             let message = msg!(setpoint_expired, tag);
-            return Err(CommandRefusal { state: CommandState::Expired, code: ErrorCode::Expired, message });
+            return Err(CommandRefusal {
+                state: CommandState::Expired,
+                code: ErrorCode::Expired,
+                message,
+            });
         }
         Ok(accepted)
     }
@@ -107,8 +160,11 @@ impl Machine {
             self.end_command(&id, CommandState::Superseded, error, effects);
         }
         let previous = self.setpoints.get(&request.tag).map(Arc::clone);
-        // The revision saturates after 2^64 changes of one tag, which takes half a million years at one per microsecond.
-        let revision = previous.as_ref().map_or(Revision(1), |previous| previous.revision.next());
+        // The revision saturates after 2^64 changes of one tag, which takes half a million years at
+        // one per microsecond.
+        let revision = previous
+            .as_ref()
+            .map_or(Revision(1), |previous| previous.revision.next());
         let setpoint = Setpoint {
             value: accepted.clone(),
             revision,
@@ -119,18 +175,34 @@ impl Machine {
             time: self.new_setpoint_time(),
         };
         let detail = self.describe_setpoint_change(&request.tag, previous.as_deref(), &accepted);
-        let replaced = self.setpoints.insert(request.tag.clone(), Arc::new(setpoint)).map_or(Revision(0), |replaced| replaced.revision);
-        self.violation_log.check(revision == replaced.next(), Invariant::RevisionGrows, self.applied, || {
-            format!("{}: {revision} after {replaced}", request.tag)
-        });
+        let replaced = self
+            .setpoints
+            .insert(request.tag.clone(), Arc::new(setpoint))
+            .map_or(Revision(0), |replaced| replaced.revision);
+        self.violation_log.check(
+            revision == replaced.next(),
+            Invariant::RevisionGrows,
+            self.applied,
+            || format!("{}: {revision} after {replaced}", request.tag),
+        );
         self.end_drift(&request.tag, effects);
         self.operate.ramps.remove(&request.tag);
-        let record = self.store_setpoint_command(request, origin, Ok((accepted, revision, kept_value)), effects);
-        self.audit_command(&record, previous.as_ref().map(|previous| &previous.value), detail.into());
+        let record = self.store_setpoint_command(
+            request,
+            origin,
+            Ok((accepted, revision, kept_value)),
+            effects,
+        );
+        self.audit_command(
+            &record,
+            previous.as_ref().map(|previous| &previous.value),
+            detail.into(),
+        );
         record
     }
 
-    /// Returns the time that a new setpoint stores. Older versions store none, and replicas must agree.
+    /// Returns the time that a new setpoint stores. Older versions store none, and replicas must
+    /// agree.
     pub(crate) fn new_setpoint_time(&self) -> Option<Timestamp> {
         (self.feature_level() >= FeatureLevel::Three).then_some(self.time)
     }
@@ -142,14 +214,18 @@ impl Machine {
         refusal: CommandRefusal,
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
-        let refusal = CommandRefusal { message: self.stored(refusal.message, MESSAGE_LEN_MAX), ..refusal };
+        let refusal = CommandRefusal {
+            message: self.stored(refusal.message, MESSAGE_LEN_MAX),
+            ..refusal
+        };
         let message = refusal.message.clone();
         let record = self.store_setpoint_command(request, origin, Err(refusal), effects);
         self.audit_command(&record, None, message);
         record
     }
 
-    /// Stores a request and its outcome in the command table. An accepted request has its value, its revision and [`Self::kept_value`].
+    /// Stores a request and its outcome in the command table. An accepted request has its value,
+    /// its revision and [`Self::kept_value`].
     fn store_setpoint_command(
         &mut self,
         request: SetpointRequest,
@@ -157,10 +233,26 @@ impl Machine {
         outcome: Result<(Value, Revision, Option<Value>), CommandRefusal>,
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
-        let phase = if outcome.is_ok() { CommandPhase::Outstanding } else { CommandPhase::Ended };
+        let phase = if outcome.is_ok() {
+            CommandPhase::Outstanding
+        } else {
+            CommandPhase::Ended
+        };
         let (accepted, revision, probe_before, state, error) = match outcome {
-            Ok((accepted, revision, kept_value)) => (Some(accepted), revision, kept_value, CommandState::Committed, None),
-            Err(refusal) => (None, Revision(0), None, refusal.state, Some((refusal.code, refusal.message))),
+            Ok((accepted, revision, kept_value)) => (
+                Some(accepted),
+                revision,
+                kept_value,
+                CommandState::Committed,
+                None,
+            ),
+            Err(refusal) => (
+                None,
+                Revision(0),
+                None,
+                refusal.state,
+                Some((refusal.code, refusal.message)),
+            ),
         };
         let record = Arc::new(TagCommand {
             id: request.id,
@@ -187,11 +279,22 @@ impl Machine {
         record
     }
 
-    fn describe_setpoint_change(&self, tag: &TagPath, previous: Option<&Setpoint>, accepted: &Value) -> String {
+    fn describe_setpoint_change(
+        &self,
+        tag: &TagPath,
+        previous: Option<&Setpoint>,
+        accepted: &Value,
+    ) -> String {
         let spec = self.site.tag(tag).map(|(_, spec)| spec);
         let unit = spec.map_or("", |spec| spec.unit.as_str());
-        let before = previous.map_or_else(|| "unset".to_owned(), |previous| text::tag_value(spec, &previous.value));
-        text::with_unit(&format!("{before} -> {}", text::tag_value(spec, accepted)), unit)
+        let before = previous.map_or_else(
+            || "unset".to_owned(),
+            |previous| text::tag_value(spec, &previous.value),
+        );
+        text::with_unit(
+            &format!("{before} -> {}", text::tag_value(spec, accepted)),
+            unit,
+        )
     }
 }
 
@@ -205,8 +308,12 @@ fn check_text_lengths(request: &SetpointRequest, origin: &RequestOrigin) -> Resu
     }
 }
 
-/// Returns the stored command for a retry, or a rejection if the id was used for a different request.
-fn check_retry(existing: &Arc<TagCommand>, request: &SetpointRequest) -> Result<Arc<TagCommand>, Rejection> {
+/// Returns the stored command for a retry, or a rejection if the id was used for a different
+/// request.
+fn check_retry(
+    existing: &Arc<TagCommand>,
+    request: &SetpointRequest,
+) -> Result<Arc<TagCommand>, Rejection> {
     let is_same = existing.kind == CommandKind::Setpoint
         && existing.tag == request.tag
         && is_same_value(&existing.requested, &request.value)
@@ -215,15 +322,31 @@ fn check_retry(existing: &Arc<TagCommand>, request: &SetpointRequest) -> Result<
         return Ok(Arc::clone(existing));
     }
     let describe = |tag: &TagPath, value: &Value, expected: Option<Revision>| {
-        let condition = expected.map_or_else(Message::default, |revision| msg!(if_at_revision, revision));
-        joined!(format!("{tag} = {} ({})", text::truncate(text::value(value), 100), value.kind()), condition)
+        let condition =
+            expected.map_or_else(Message::default, |revision| msg!(if_at_revision, revision));
+        joined!(
+            format!(
+                "{tag} = {} ({})",
+                text::truncate(text::value(value), 100),
+                value.kind()
+            ),
+            condition
+        )
     };
-    let stored = describe(&existing.tag, &existing.requested, existing.expected_revision);
+    let stored = describe(
+        &existing.tag,
+        &existing.requested,
+        existing.expected_revision,
+    );
     let received = describe(&request.tag, &request.value, request.expected_revision);
-    Err(Rejection::new(ErrorCode::CommandIdReused, msg!(retry_differs, request.id, stored, received)))
+    Err(Rejection::new(
+        ErrorCode::CommandIdReused,
+        msg!(retry_differs, request.id, stored, received),
+    ))
 }
 
-/// Compares two values to recognize a retry. They are compared bit by bit, except that all NaNs are equal.
+/// Compares two values to recognize a retry. They are compared bit by bit, except that all NaNs are
+/// equal.
 pub(crate) fn is_same_value(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::F64(a), Value::F64(b)) => a.to_bits() == b.to_bits() || (a.is_nan() && b.is_nan()),

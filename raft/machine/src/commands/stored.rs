@@ -1,11 +1,15 @@
-//! The forms of a command in memory (ADR 0073). The form is not replicated state: no result depends on it.
+//! The forms of a command in memory (ADR 0073). The form is not replicated state: no result depends
+//! on it.
 //!
 //! ```text
 //!   plain --pack--> packed --get--> packed, with an unpacked copy
 //!                      ^----------pack-----------'
 //! ```
 
-#![expect(clippy::disallowed_types, reason = "the `OnceLock` holds only a decoded copy of replicated bytes")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "the `OnceLock` holds only a decoded copy of replicated bytes"
+)]
 
 use super::packing::{pack, unpack};
 use crate::state::{CommandKind, TagCommand};
@@ -20,7 +24,10 @@ pub struct StoredCommand(Form);
 #[derive(Clone)]
 enum Form {
     Plain(Arc<TagCommand>),
-    Packed { bytes: Arc<[u8]>, unpacked: OnceLock<Arc<TagCommand>> },
+    Packed {
+        bytes: Arc<[u8]>,
+        unpacked: OnceLock<Arc<TagCommand>>,
+    },
 }
 
 impl From<Arc<TagCommand>> for StoredCommand {
@@ -42,24 +49,33 @@ impl StoredCommand {
     pub fn id(&self) -> CommandId {
         match &self.0 {
             Form::Plain(record) => record.id,
-            Form::Packed { bytes, .. } => CommandId(bytes.first_chunk::<16>().copied().unwrap_or_default()),
+            Form::Packed { bytes, .. } => {
+                CommandId(bytes.first_chunk::<16>().copied().unwrap_or_default())
+            }
         }
     }
 
-    /// Returns the command without keeping an unpacked copy. It is never `None`, because only bytes that unpack are stored.
+    /// Returns the command without keeping an unpacked copy. It is never `None`, because only bytes
+    /// that unpack are stored.
     #[must_use]
     pub fn load(&self) -> Option<Arc<TagCommand>> {
         match &self.0 {
             Form::Plain(record) => Some(Arc::clone(record)),
-            Form::Packed { bytes, unpacked } => unpacked.get().cloned().or_else(|| unpack(bytes).map(Arc::new)),
+            Form::Packed { bytes, unpacked } => unpacked
+                .get()
+                .cloned()
+                .or_else(|| unpack(bytes).map(Arc::new)),
         }
     }
 
-    /// Like [`Self::load`], but keeps the copy until the next [`Self::pack`]. Repeated lookups then allocate nothing.
+    /// Like [`Self::load`], but keeps the copy until the next [`Self::pack`]. Repeated lookups then
+    /// allocate nothing.
     pub(super) fn get(&self) -> Option<&Arc<TagCommand>> {
         match &self.0 {
             Form::Plain(record) => Some(record),
-            Form::Packed { unpacked, .. } => unpacked.get().or_else(|| self.load().map(|record| unpacked.get_or_init(|| record))),
+            Form::Packed { unpacked, .. } => unpacked
+                .get()
+                .or_else(|| self.load().map(|record| unpacked.get_or_init(|| record))),
         }
     }
 
@@ -71,20 +87,29 @@ impl StoredCommand {
         }
     }
 
-    /// Packs a setpoint that was written or has ended, or drops its unpacked copy. Returns whether that has changed the form.
+    /// Packs a setpoint that was written or has ended, or drops its unpacked copy. Returns whether
+    /// that has changed the form.
     pub(super) fn pack(&mut self) -> bool {
         let record: &TagCommand = match &mut self.0 {
             Form::Plain(record) => record,
             Form::Packed { unpacked, .. } => return unpacked.take().is_some(),
         };
-        if record.kind == CommandKind::Action || matches!(record.state(), CommandState::Committed | CommandState::Dispatched) {
+        if record.kind == CommandKind::Action
+            || matches!(
+                record.state(),
+                CommandState::Committed | CommandState::Dispatched
+            )
+        {
             return false;
         }
         let bytes = pack(record);
         // Deduplication depends on the record, so it stays plain unless it unpacks to an equal one.
         let is_equal = unpack(&bytes).is_some_and(|unpacked| unpacked == *record);
         if is_equal {
-            self.0 = Form::Packed { bytes: bytes.into(), unpacked: OnceLock::new() };
+            self.0 = Form::Packed {
+                bytes: bytes.into(),
+                unpacked: OnceLock::new(),
+            };
         }
         is_equal
     }
@@ -98,6 +123,7 @@ impl PartialEq for StoredCommand {
 
 impl fmt::Debug for StoredCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.load().map_or(Ok(()), |record| fmt::Debug::fmt(&record, f))
+        self.load()
+            .map_or(Ok(()), |record| fmt::Debug::fmt(&record, f))
     }
 }

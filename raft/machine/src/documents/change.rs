@@ -1,8 +1,10 @@
-//! Applies a change to the document store: compare-and-set, the limits, and the retention of earlier revisions and their images.
+//! Applies a change to the document store: compare-and-set, the limits, and the retention of
+//! earlier revisions and their images.
 
 use super::{
-    DELETED_MAX, DOCUMENT_IMAGES_MAX, DOCUMENTS_MAX, DocumentChange, DocumentKind, DocumentRevision, Documents, EARLIER_BYTES_MAX,
-    IMAGE_BYTES_MAX, IMAGES_BYTES_MAX, NAME_BYTES_MAX, REVISIONS_MAX, TEXT_BYTES_MAX,
+    DELETED_MAX, DOCUMENT_IMAGES_MAX, DOCUMENTS_MAX, DocumentChange, DocumentKind,
+    DocumentRevision, Documents, EARLIER_BYTES_MAX, IMAGE_BYTES_MAX, IMAGES_BYTES_MAX,
+    NAME_BYTES_MAX, REVISIONS_MAX, TEXT_BYTES_MAX,
 };
 use crate::audit::AuditEvent;
 use crate::reply::{Rejection, Reply};
@@ -19,36 +21,60 @@ use std::sync::Arc;
 #[must_use]
 pub fn hash(bytes: &[u8]) -> String {
     let digest: [u8; 32] = Sha256::digest(bytes).into();
-    digest.into_iter().flat_map(|byte| [byte >> 4, byte & 0x0F]).filter_map(|digit| char::from_digit(u32::from(digit), 16)).collect()
+    digest
+        .into_iter()
+        .flat_map(|byte| [byte >> 4, byte & 0x0F])
+        .filter_map(|digit| char::from_digit(u32::from(digit), 16))
+        .collect()
 }
 
-/// Checks the name of a document. It must be usable in a URL, and as a file name on a file system that ignores case.
+/// Checks the name of a document. It must be usable in a URL, and as a file name on a file system
+/// that ignores case.
 ///
 /// # Errors
 /// Fails if the name is empty, is too long or has another character.
 pub fn check_name(kind: DocumentKind, name: &str) -> Result<(), Rejection> {
-    let is_allowed = |(at, c): (usize, char)| c.is_ascii_lowercase() || c.is_ascii_digit() || (at > 0 && matches!(c, '-' | '_'));
+    let is_allowed = |(at, c): (usize, char)| {
+        c.is_ascii_lowercase() || c.is_ascii_digit() || (at > 0 && matches!(c, '-' | '_'))
+    };
     if !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.char_indices().all(is_allowed) {
         return Ok(());
     }
     let name = quoted(&truncate(name.to_owned(), 2 * NAME_BYTES_MAX));
     let rule = msg!(document_name_rule, NAME_BYTES_MAX);
-    Err(Rejection::new(ErrorCode::DocumentInvalid, msg!(invalid_document_name, name, kind, rule)))
+    Err(Rejection::new(
+        ErrorCode::DocumentInvalid,
+        msg!(invalid_document_name, name, kind, rule),
+    ))
 }
 
-fn check_limit(subject: impl Argument, amount: usize, unit: &str, limit: usize) -> Result<(), Rejection> {
+fn check_limit(
+    subject: impl Argument,
+    amount: usize,
+    unit: &str,
+    limit: usize,
+) -> Result<(), Rejection> {
     if amount <= limit {
         return Ok(());
     }
-    Err(Rejection::new(ErrorCode::DocumentLimit, msg!(document_limit, subject, amount, unit, limit)))
+    Err(Rejection::new(
+        ErrorCode::DocumentLimit,
+        msg!(document_limit, subject, amount, unit, limit),
+    ))
 }
 
 fn image_hashes(revision: &DocumentRevision) -> impl Iterator<Item = &str> {
-    revision.content.iter().flat_map(|content| content.images.values().map(String::as_str))
+    revision
+        .content
+        .iter()
+        .flat_map(|content| content.images.values().map(String::as_str))
 }
 
 fn text_bytes(revision: &DocumentRevision) -> usize {
-    revision.content.as_ref().map_or(0, |content| content.text.len())
+    revision
+        .content
+        .as_ref()
+        .map_or(0, |content| content.text.len())
 }
 
 impl DocumentChange {
@@ -58,9 +84,16 @@ impl DocumentChange {
     /// Fails if the name is invalid or a limit is exceeded.
     pub fn check(&self) -> Result<(), Rejection> {
         check_name(self.kind, &self.name)?;
-        let Some(content) = &self.content else { return Ok(()) };
+        let Some(content) = &self.content else {
+            return Ok(());
+        };
         check_limit(self.target(), content.text.len(), "bytes", TEXT_BYTES_MAX)?;
-        check_limit(self.target(), content.images.len(), "images", DOCUMENT_IMAGES_MAX)?;
+        check_limit(
+            self.target(),
+            content.images.len(),
+            "images",
+            DOCUMENT_IMAGES_MAX,
+        )?;
         for (file, hash) in &content.images {
             check_len("an image's file name", file, NAME_BYTES_MAX)?;
             let bytes = self.new_images.get(hash).map_or(0, |image| image.len());
@@ -86,8 +119,15 @@ impl DocumentChange {
 impl Documents {
     /// Rejects a change that was made to another revision than the current one.
     fn check_revision(&self, change: &DocumentChange) -> Result<(), Rejection> {
-        let current = self.current(change.kind, &change.name).map_or(0, |(revision, _)| revision.number);
-        let Some(expected) = change.expected_revision.filter(|expected| *expected != current) else { return Ok(()) };
+        let current = self
+            .current(change.kind, &change.name)
+            .map_or(0, |(revision, _)| revision.number);
+        let Some(expected) = change
+            .expected_revision
+            .filter(|expected| *expected != current)
+        else {
+            return Ok(());
+        };
         let target = change.target();
         let message = match self.history(change.kind, &change.name).last() {
             None => msg!(unknown_document, target),
@@ -98,32 +138,71 @@ impl Documents {
         Err(Rejection::new(ErrorCode::DocumentConflict, message))
     }
 
-    /// Rejects a change after which the current documents would exceed a limit. Earlier revisions do not count, because they are dropped.
+    /// Rejects a change after which the current documents would exceed a limit. Earlier revisions
+    /// do not count, because they are dropped.
     fn check_capacity(&self, change: &DocumentChange) -> Result<(), Rejection> {
-        let Some(content) = &change.content else { return Ok(()) };
-        let others = self.list(change.kind).filter(|(name, ..)| *name != change.name).count();
-        check_limit(msg!(the_site), others.saturating_add(1), &format!("{}s", change.kind), DOCUMENTS_MAX)?;
-        let image = |hash: &str| self.images.get(hash).or_else(|| change.new_images.get(hash));
-        if let Some((file, _)) = content.images.iter().find(|(_, hash)| image(hash.as_str()).is_none()) {
-            return Err(Rejection::new(ErrorCode::DocumentInvalid, msg!(image_missing, file)));
+        let Some(content) = &change.content else {
+            return Ok(());
+        };
+        let others = self
+            .list(change.kind)
+            .filter(|(name, ..)| *name != change.name)
+            .count();
+        check_limit(
+            msg!(the_site),
+            others.saturating_add(1),
+            &format!("{}s", change.kind),
+            DOCUMENTS_MAX,
+        )?;
+        let image = |hash: &str| {
+            self.images
+                .get(hash)
+                .or_else(|| change.new_images.get(hash))
+        };
+        if let Some((file, _)) = content
+            .images
+            .iter()
+            .find(|(_, hash)| image(hash.as_str()).is_none())
+        {
+            return Err(Rejection::new(
+                ErrorCode::DocumentInvalid,
+                msg!(image_missing, file),
+            ));
         }
         let mut used: BTreeSet<&str> = content.images.values().map(String::as_str).collect();
         for ((kind, name), revisions) in &self.revisions {
-            if let Some(last) = revisions.last().filter(|_| *kind != change.kind || *name != change.name) {
+            if let Some(last) = revisions
+                .last()
+                .filter(|_| *kind != change.kind || *name != change.name)
+            {
                 used.extend(image_hashes(last));
             }
         }
-        let bytes: usize = used.into_iter().map(|hash| image(hash).map_or(0, |data| data.len())).sum();
+        let bytes: usize = used
+            .into_iter()
+            .map(|hash| image(hash).map_or(0, |data| data.len()))
+            .sum();
         check_limit(msg!(images_of_site), bytes, "bytes", IMAGES_BYTES_MAX)
     }
 
-    /// Drops the documents that were deleted longest ago, the earlier revisions that exceed a limit, and the images that are then unused.
+    /// Drops the documents that were deleted longest ago, the earlier revisions that exceed a
+    /// limit, and the images that are then unused.
     fn apply_retention(&mut self) {
-        let lasts = self.revisions.values().filter_map(|revisions| revisions.last());
-        let mut deletions: Vec<u64> = lasts.filter(|last| last.content.is_none()).map(|last| last.version).collect();
+        let lasts = self
+            .revisions
+            .values()
+            .filter_map(|revisions| revisions.last());
+        let mut deletions: Vec<u64> = lasts
+            .filter(|last| last.content.is_none())
+            .map(|last| last.version)
+            .collect();
         deletions.sort_unstable_by_key(|version| Reverse(*version));
         let expired: BTreeSet<u64> = deletions.into_iter().skip(DELETED_MAX).collect();
-        self.revisions.retain(|_, revisions| revisions.last().is_some_and(|last| !expired.contains(&last.version)));
+        self.revisions.retain(|_, revisions| {
+            revisions
+                .last()
+                .is_some_and(|last| !expired.contains(&last.version))
+        });
 
         let (dropped, used) = self.select_revisions();
         for revisions in self.revisions.values_mut() {
@@ -132,7 +211,8 @@ impl Documents {
         self.images.retain(|hash, _| used.contains(hash));
     }
 
-    /// Returns the versions of the earlier revisions to drop, and the images of all other revisions. Newer revisions take precedence.
+    /// Returns the versions of the earlier revisions to drop, and the images of all other
+    /// revisions. Newer revisions take precedence.
     fn select_revisions(&self) -> (BTreeSet<u64>, BTreeSet<String>) {
         let size_of_image = |hash: &&str| self.images.get(*hash).map_or(0, |image| image.len());
         let (mut used, mut dropped) = (BTreeSet::<&str>::new(), BTreeSet::<u64>::new());
@@ -152,9 +232,14 @@ impl Documents {
         let mut image_room = IMAGES_BYTES_MAX.saturating_sub(used.iter().map(size_of_image).sum());
         let mut text_room = EARLIER_BYTES_MAX;
         for revision in earlier {
-            let added: BTreeSet<&str> = image_hashes(revision).filter(|hash| !used.contains(hash)).collect();
+            let added: BTreeSet<&str> = image_hashes(revision)
+                .filter(|hash| !used.contains(hash))
+                .collect();
             let image_bytes: usize = added.iter().map(size_of_image).sum();
-            if let (Some(images), Some(text)) = (image_room.checked_sub(image_bytes), text_room.checked_sub(text_bytes(revision))) {
+            if let (Some(images), Some(text)) = (
+                image_room.checked_sub(image_bytes),
+                text_room.checked_sub(text_bytes(revision)),
+            ) {
                 (image_room, text_room) = (images, text);
                 used.extend(added);
             } else {
@@ -168,10 +253,20 @@ impl Documents {
     pub(crate) fn exceeded_limit(&self) -> Option<&'static str> {
         let (dropped, used) = self.select_revisions();
         let image_bytes: usize = self.images.values().map(|image| image.len()).sum();
-        let are_images_valid = image_bytes <= IMAGES_BYTES_MAX && used.iter().eq(self.images.keys());
-        let is_count_valid = DocumentKind::ALL.into_iter().all(|kind| self.list(kind).count() <= DOCUMENTS_MAX);
-        let checks = [(dropped.is_empty(), "revisions"), (are_images_valid, "images"), (is_count_valid, "count")];
-        checks.into_iter().find(|(is_valid, _)| !is_valid).map(|(_, limit)| limit)
+        let are_images_valid =
+            image_bytes <= IMAGES_BYTES_MAX && used.iter().eq(self.images.keys());
+        let is_count_valid = DocumentKind::ALL
+            .into_iter()
+            .all(|kind| self.list(kind).count() <= DOCUMENTS_MAX);
+        let checks = [
+            (dropped.is_empty(), "revisions"),
+            (are_images_valid, "images"),
+            (is_count_valid, "count"),
+        ];
+        checks
+            .into_iter()
+            .find(|(is_valid, _)| !is_valid)
+            .map(|(_, limit)| limit)
     }
 }
 
@@ -183,17 +278,33 @@ impl Machine {
     }
 
     /// Saves or deletes a document. Saving the current content again succeeds and changes nothing.
-    pub(crate) fn change_document(&mut self, change: DocumentChange, actor: &str, reason: &str) -> Result<Reply, Rejection> {
+    pub(crate) fn change_document(
+        &mut self,
+        change: DocumentChange,
+        actor: &str,
+        reason: &str,
+    ) -> Result<Reply, Rejection> {
         if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(documents_need_level_3)));
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(documents_need_level_3),
+            ));
         }
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         change.check()?;
         let target = change.target();
-        let current = self.documents.current(change.kind, &change.name).map(|(_, content)| content);
+        let current = self
+            .documents
+            .current(change.kind, &change.name)
+            .map(|(_, content)| content);
         let verb = match (current, change.content.as_ref()) {
-            (None, None) => return Err(Rejection::new(ErrorCode::UnknownDocument, msg!(unknown_document, target))),
+            (None, None) => {
+                return Err(Rejection::new(
+                    ErrorCode::UnknownDocument,
+                    msg!(unknown_document, target),
+                ));
+            }
             (Some(old), Some(new)) if old == new => return Ok(Reply::Done),
             (None, Some(_)) => msg!(document_created),
             (Some(_), Some(_)) => msg!(document_saved),
@@ -202,15 +313,30 @@ impl Machine {
         self.documents.check_revision(&change)?;
         self.documents.check_capacity(&change)?;
 
-        let DocumentChange { kind, name, content, new_images, .. } = change;
+        let DocumentChange {
+            kind,
+            name,
+            content,
+            new_images,
+            ..
+        } = change;
         let time = self.time;
         let documents = Arc::make_mut(&mut self.documents);
         // Both numbers saturate only after 2^64 changes.
         documents.version = documents.version.saturating_add(1);
         let version = documents.version;
         let revisions = documents.revisions.entry((kind, name)).or_default();
-        let number = revisions.last().map_or(0, |last| last.number).saturating_add(1);
-        revisions.push(Arc::new(DocumentRevision { number, version, author: actor.to_owned(), time, content }));
+        let number = revisions
+            .last()
+            .map_or(0, |last| last.number)
+            .saturating_add(1);
+        revisions.push(Arc::new(DocumentRevision {
+            number,
+            version,
+            author: actor.to_owned(),
+            time,
+            content,
+        }));
         for (hash, image) in new_images {
             documents.images.entry(hash).or_insert(image);
         }

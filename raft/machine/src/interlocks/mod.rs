@@ -1,4 +1,5 @@
-//! The replicated state of interlocks: the owners' verdicts, the latches, and the operators' resets and defeats.
+//! The replicated state of interlocks: the owners' verdicts, the latches, and the operators' resets
+//! and defeats.
 //!
 //! ```text
 //!               the owner's first report under its epoch
@@ -11,12 +12,15 @@
 //!   independently:   enforced ── defeat, for at most a day ──► defeated ── expired or ended ──► enforced
 //! ```
 //!
-//! The owner of an interlock's tags evaluates it, forces the tags to their safe values, and checks it before each write. So an interlock
-//! works even without a leader. This module stores what must outlive the owner: the last verdict, the latch and the defeat. It also checks
-//! interlocks at commit, so that a command that cannot be executed is rejected at once. An interlock in the unknown state blocks like a
-//! tripped one, but does not latch or raise an alarm, because a takeover is not a trip.
+//! The owner of an interlock's tags evaluates it, forces the tags to their safe values, and checks
+//! it before each write. So an interlock works even without a leader. This module stores what must
+//! outlive the owner: the last verdict, the latch and the defeat. It also checks interlocks at
+//! commit, so that a command that cannot be executed is rejected at once. An interlock in the
+//! unknown state blocks like a tripped one, but does not latch or raise an alarm, because a
+//! takeover is not a trip.
 //!
-//! An interlock protects equipment from mistakes. It is not a safety system. This module evaluates no expressions.
+//! An interlock protects equipment from mistakes. It is not a safety system. This module evaluates
+//! no expressions.
 
 mod defeat;
 mod report;
@@ -37,7 +41,8 @@ pub const DEFEAT_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// The interlock reports that owners send.
 #[derive(Clone, Debug, PartialEq)]
 pub enum InterlockCommand {
-    /// An owner reports its verdicts and the tags that it has forced. Repeating a report changes nothing.
+    /// An owner reports its verdicts and the tags that it has forced. Repeating a report changes
+    /// nothing.
     Report {
         /// The owner.
         node: NodeId,
@@ -46,7 +51,8 @@ pub enum InterlockCommand {
         epoch: Epoch,
         /// The verdict for each interlock.
         states: Vec<(Name, Verdict)>,
-        /// The tags that the owner has forced to their safe values, each with the interlock that caused it.
+        /// The tags that the owner has forced to their safe values, each with the interlock that
+        /// caused it.
         forced: Vec<(Name, TagPath)>,
     },
 }
@@ -114,19 +120,40 @@ pub struct Interlocks {
 impl Interlocks {
     /// Returns when [`crate::LogCommand::FireTimers`] is due for this part of the state.
     pub(crate) fn next_timer(&self) -> Option<Timestamp> {
-        self.states.values().filter_map(|state| Some(state.defeat.as_ref()?.until)).min()
+        self.states
+            .values()
+            .filter_map(|state| Some(state.defeat.as_ref()?.until))
+            .min()
     }
 
     /// Returns the first stored interlock that the configuration does not have.
     pub(crate) fn first_unconfigured(&self, site: &SiteSpec) -> Option<&Name> {
-        self.states.keys().find(|name| !site.interlocks.contains_key(*name))
+        self.states
+            .keys()
+            .find(|name| !site.interlocks.contains_key(*name))
     }
 }
 
 impl Machine {
-    pub(crate) fn interlocks_command(&mut self, command: InterlockCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
-        let InterlockCommand::Report { node, segment, epoch, states, forced } = command;
-        self.report_interlocks(node, &segment, epoch, report::InterlockReport { states, forced }, effects)
+    pub(crate) fn interlocks_command(
+        &mut self,
+        command: InterlockCommand,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        let InterlockCommand::Report {
+            node,
+            segment,
+            epoch,
+            states,
+            forced,
+        } = command;
+        self.report_interlocks(
+            node,
+            &segment,
+            epoch,
+            report::InterlockReport { states, forced },
+            effects,
+        )
     }
 
     pub(crate) fn interlock_op(
@@ -139,7 +166,9 @@ impl Machine {
         let RequestOrigin { actor, reason, .. } = origin;
         match op {
             InterlockOp::Reset => self.reset_interlock(interlock, actor, reason, effects),
-            InterlockOp::Defeat { until } => self.defeat_interlock(interlock, until, actor, reason, effects),
+            InterlockOp::Defeat { until } => {
+                self.defeat_interlock(interlock, until, actor, reason, effects)
+            }
             InterlockOp::EndDefeat => self.end_defeat(interlock, actor, reason, effects),
         }
     }

@@ -1,4 +1,5 @@
-//! Applies owners' reports on interlocks, and updates the interlock states after a configuration change.
+//! Applies owners' reports on interlocks, and updates the interlock states after a configuration
+//! change.
 
 use super::{InterlockState, Verdict};
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
@@ -15,9 +16,12 @@ pub(super) struct InterlockReport {
     pub(super) forced: Vec<(Name, TagPath)>,
 }
 
-/// Returns whether the owner of this segment evaluates an interlock. All tags of an interlock are in one segment.
+/// Returns whether the owner of this segment evaluates an interlock. All tags of an interlock are
+/// in one segment.
 pub(super) fn is_in_segment(spec: &InterlockSpec, segment: &str) -> bool {
-    spec.tags.first().is_some_and(|tag| tag.segment() == segment)
+    spec.tags
+        .first()
+        .is_some_and(|tag| tag.segment() == segment)
 }
 
 impl Machine {
@@ -32,14 +36,21 @@ impl Machine {
         self.require_owner(node, segment, epoch)?;
         let mut refused: u32 = 0;
         for (interlock, verdict) in report.states {
-            let configured_stage = self.site.interlocks.get(&interlock).filter(|spec| is_in_segment(spec, segment)).map(|spec| spec.stage);
+            let configured_stage = self
+                .site
+                .interlocks
+                .get(&interlock)
+                .filter(|spec| is_in_segment(spec, segment))
+                .map(|spec| spec.stage);
             match configured_stage {
                 Some(stage) => self.apply_verdict(&interlock, stage, epoch, verdict, effects),
                 None => refused = refused.saturating_add(1),
             }
         }
         for (interlock, tag) in report.forced {
-            let guards = |spec: &InterlockSpec| is_in_segment(spec, segment) && spec.stage.forces_safe() && spec.tags.contains(&tag);
+            let guards = |spec: &InterlockSpec| {
+                is_in_segment(spec, segment) && spec.stage.forces_safe() && spec.tags.contains(&tag)
+            };
             if self.site.interlocks.get(&interlock).is_some_and(guards) {
                 self.record_stopped_tag(&interlock, &tag, effects);
                 self.record_forced_tag(&interlock, &tag, epoch, effects);
@@ -50,18 +61,40 @@ impl Machine {
         Ok(Reply::Reported { refused })
     }
 
-    fn apply_verdict(&mut self, interlock: &Name, stage: InterlockStage, epoch: Epoch, verdict: Verdict, effects: &mut Vec<Effect>) {
+    fn apply_verdict(
+        &mut self,
+        interlock: &Name,
+        stage: InterlockStage,
+        epoch: Epoch,
+        verdict: Verdict,
+        effects: &mut Vec<Effect>,
+    ) {
         let verdict = match verdict {
             Verdict::Healthy => Verdict::Healthy,
-            Verdict::Tripped { reason } => Verdict::Tripped { reason: truncate(reason, MESSAGE_LEN_MAX) },
+            Verdict::Tripped { reason } => Verdict::Tripped {
+                reason: truncate(reason, MESSAGE_LEN_MAX),
+            },
         };
-        let previous = self.interlocks.states.get(interlock).cloned().unwrap_or_default();
+        let previous = self
+            .interlocks
+            .states
+            .get(interlock)
+            .cloned()
+            .unwrap_or_default();
         let has_changed = !is_same_kind(previous.verdict.as_ref(), &verdict);
         if previous.epoch == epoch && !has_changed {
             return;
         }
-        let since = if has_changed { self.time } else { previous.since };
-        let mut state = InterlockState { epoch, since, ..previous };
+        let since = if has_changed {
+            self.time
+        } else {
+            previous.since
+        };
+        let mut state = InterlockState {
+            epoch,
+            since,
+            ..previous
+        };
         let detail = match &verdict {
             Verdict::Tripped { reason } => {
                 // A safe value of the previous trip may have arrived after that trip had ended.
@@ -73,7 +106,11 @@ impl Machine {
             }
             Verdict::Healthy => {
                 state.forced.clear();
-                if state.latched { msg!(interlock_latched) } else { msg!(interlock_healthy) }
+                if state.latched {
+                    msg!(interlock_latched)
+                } else {
+                    msg!(interlock_healthy)
+                }
             }
         };
         // The very first verdict is not audited if it is healthy.
@@ -81,51 +118,129 @@ impl Machine {
         state.verdict = Some(verdict);
         self.interlocks.states.insert(interlock.clone(), state);
         if needs_audit {
-            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "interlock", target: interlock.as_str(), detail, reason: "" });
+            self.write_audit(AuditEvent {
+                actor: SYSTEM_ACTOR,
+                action: "interlock",
+                target: interlock.as_str(),
+                detail,
+                reason: "",
+            });
         }
         self.interlock_changed(interlock, effects);
     }
 
-    /// Records that an interlock has run a tag's stop action, and cancels the move. A move to the safe value continues.
+    /// Records that an interlock has run a tag's stop action, and cancels the move. A move to the
+    /// safe value continues.
     fn record_stopped_tag(&mut self, interlock: &Name, tag: &TagPath, effects: &mut Vec<Effect>) {
-        let Some((_, spec)) = self.site.tag(tag).filter(|_| self.stop_action(tag).is_some()) else { return };
-        let is_to_safe = self.setpoints.get(tag).is_some_and(|setpoint| spec.is_safe(&setpoint.value));
+        let Some((_, spec)) = self
+            .site
+            .tag(tag)
+            .filter(|_| self.stop_action(tag).is_some())
+        else {
+            return;
+        };
+        let is_to_safe = self
+            .setpoints
+            .get(tag)
+            .is_some_and(|setpoint| spec.is_safe(&setpoint.value));
         let has_safe = spec.safe.is_some();
         if !has_safe || (!is_to_safe && self.outstanding_setpoint_command(tag).is_some()) {
             self.cancel_move(tag, (&format!("interlock {interlock}"), ""), effects);
         }
-        if !has_safe && self.interlocks.states.get_mut(interlock).is_some_and(|state| state.forced.insert(tag.clone())) {
+        if !has_safe
+            && self
+                .interlocks
+                .states
+                .get_mut(interlock)
+                .is_some_and(|state| state.forced.insert(tag.clone()))
+        {
             let detail = msg!(stopped_by, interlock);
-            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "interlock", target: tag.as_str(), detail, reason: "" });
-            effects.push(Effect::InterlockChanged { interlock: interlock.clone() });
+            self.write_audit(AuditEvent {
+                actor: SYSTEM_ACTOR,
+                action: "interlock",
+                target: tag.as_str(),
+                detail,
+                reason: "",
+            });
+            effects.push(Effect::InterlockChanged {
+                interlock: interlock.clone(),
+            });
         }
     }
 
-    /// Records that a tag was forced to its safe value. If that differs from the setpoint, it is shown as a drift, as after a takeover.
-    fn record_forced_tag(&mut self, interlock: &Name, tag: &TagPath, epoch: Epoch, effects: &mut Vec<Effect>) {
-        let Some(safe) = self.site.tag(tag).and_then(|(_, spec)| spec.accept(spec.safe.as_ref()?).ok()) else { return };
+    /// Records that a tag was forced to its safe value. If that differs from the setpoint, it is
+    /// shown as a drift, as after a takeover.
+    fn record_forced_tag(
+        &mut self,
+        interlock: &Name,
+        tag: &TagPath,
+        epoch: Epoch,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(safe) = self
+            .site
+            .tag(tag)
+            .and_then(|(_, spec)| spec.accept(spec.safe.as_ref()?).ok())
+        else {
+            return;
+        };
         self.keep_safe_value(tag, &safe);
-        let Some(state) = self.interlocks.states.get_mut(interlock) else { return };
+        let Some(state) = self.interlocks.states.get_mut(interlock) else {
+            return;
+        };
         if !state.forced.insert(tag.clone()) {
             return;
         }
-        let unit = self.site.tag(tag).map_or("", |(_, spec)| spec.unit.as_str());
-        let detail = msg!(safe_value_forced, text::with_unit(&text::value(&safe), unit), interlock);
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "interlock", target: tag.as_str(), detail, reason: "" });
-        if self.setpoints.get(tag).is_some_and(|setpoint| setpoint.value != safe) {
-            let drift = Drift { outcome: ReconcileOutcome::DrivenSafe { actual: safe }, epoch, since: self.time };
+        let unit = self
+            .site
+            .tag(tag)
+            .map_or("", |(_, spec)| spec.unit.as_str());
+        let detail = msg!(
+            safe_value_forced,
+            text::with_unit(&text::value(&safe), unit),
+            interlock
+        );
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "interlock",
+            target: tag.as_str(),
+            detail,
+            reason: "",
+        });
+        if self
+            .setpoints
+            .get(tag)
+            .is_some_and(|setpoint| setpoint.value != safe)
+        {
+            let drift = Drift {
+                outcome: ReconcileOutcome::DrivenSafe { actual: safe },
+                epoch,
+                since: self.time,
+            };
             self.drifts.insert(tag.clone(), drift);
         }
         effects.push(Effect::TagChanged { tag: tag.clone() });
-        effects.push(Effect::InterlockChanged { interlock: interlock.clone() });
+        effects.push(Effect::InterlockChanged {
+            interlock: interlock.clone(),
+        });
     }
 
-    /// Ends the ramps and the unconfirmed setpoints of the tags that an interlock forces, so that no owner continues them after the trip.
+    /// Ends the ramps and the unconfirmed setpoints of the tags that an interlock forces, so that
+    /// no owner continues them after the trip.
     fn end_forced_setpoints(&mut self, interlock: &Name, effects: &mut Vec<Effect>) {
-        let forcing = self.site.interlocks.get(interlock).filter(|spec| spec.stage.forces_safe());
+        let forcing = self
+            .site
+            .interlocks
+            .get(interlock)
+            .filter(|spec| spec.stage.forces_safe());
         for tag in forcing.map(|spec| spec.tags.clone()).unwrap_or_default() {
-            let Some(id) = self.outstanding_setpoint_command(&tag) else { continue };
-            let Some(((_, spec), setpoint)) = self.site.tag(&tag).zip(self.setpoints.get(&tag)) else { continue };
+            let Some(id) = self.outstanding_setpoint_command(&tag) else {
+                continue;
+            };
+            let Some(((_, spec), setpoint)) = self.site.tag(&tag).zip(self.setpoints.get(&tag))
+            else {
+                continue;
+            };
             if setpoint.state == CommandState::Written || spec.is_safe(&setpoint.value) {
                 continue;
             }
@@ -133,37 +248,84 @@ impl Machine {
                 self.cancel_move(&tag, (&format!("interlock {interlock}"), ""), effects);
             } else if spec.safe.is_some() {
                 let message = msg!(tripped_after_acceptance, interlock);
-                self.end_command(&id, CommandState::Failed, (ErrorCode::InterlockTripped, message), effects);
+                self.end_command(
+                    &id,
+                    CommandState::Failed,
+                    (ErrorCode::InterlockTripped, message),
+                    effects,
+                );
             }
         }
     }
 
-    /// Signals that an interlock's record has changed, and updates its alarms and the commands of its tags to match.
+    /// Signals that an interlock's record has changed, and updates its alarms and the commands of
+    /// its tags to match.
     pub(super) fn interlock_changed(&mut self, interlock: &Name, effects: &mut Vec<Effect>) {
-        effects.push(Effect::InterlockChanged { interlock: interlock.clone() });
-        let priority = self.site.interlocks.get(interlock).map_or_else(Default::default, |spec| spec.priority);
-        let state = self.interlocks.states.get(interlock).cloned().unwrap_or_default();
+        effects.push(Effect::InterlockChanged {
+            interlock: interlock.clone(),
+        });
+        let priority = self
+            .site
+            .interlocks
+            .get(interlock)
+            .map_or_else(Default::default, |spec| spec.priority);
+        let state = self
+            .interlocks
+            .states
+            .get(interlock)
+            .cloned()
+            .unwrap_or_default();
         let (tripped, reason) = match &state.verdict {
             Some(Verdict::Tripped { reason }) => (true, reason.as_str().into()),
             _ => (state.latched, msg!(needs_reset_after, state.latch_cause)),
         };
-        if tripped && state.defeat.is_none() && state.epoch != Epoch(0) && self.feature_level() >= FeatureLevel::Four {
+        if tripped
+            && state.defeat.is_none()
+            && state.epoch != Epoch(0)
+            && self.feature_level() >= FeatureLevel::Four
+        {
             self.end_forced_setpoints(interlock, effects);
         }
-        self.set_internal_alarm(&AlarmId::interlock_tripped(interlock), tripped, priority, reason, effects);
-        let describe_defeat = |defeat: &super::Defeat| msg!(defeated_by, defeat.by, text::time_of_day(defeat.until), defeat.reason);
+        self.set_internal_alarm(
+            &AlarmId::interlock_tripped(interlock),
+            tripped,
+            priority,
+            reason,
+            effects,
+        );
+        let describe_defeat = |defeat: &super::Defeat| {
+            msg!(
+                defeated_by,
+                defeat.by,
+                text::time_of_day(defeat.until),
+                defeat.reason
+            )
+        };
         let defeated = state.defeat.as_ref().map(describe_defeat);
         let text = defeated.clone().unwrap_or_default();
-        self.set_internal_alarm(&AlarmId::interlock_defeated(interlock), defeated.is_some(), priority, text, effects);
+        self.set_internal_alarm(
+            &AlarmId::interlock_defeated(interlock),
+            defeated.is_some(),
+            priority,
+            text,
+            effects,
+        );
     }
 
-    /// Removes the interlocks that a new configuration does not have, and invalidates the verdicts of those whose configuration changed.
-    /// Their state is unknown until the owner evaluates them again. A latch is kept, unless the interlock's new stage does not latch.
-    pub(crate) fn apply_config_to_interlocks(&mut self, previous: &SiteSpec, effects: &mut Vec<Effect>) {
+    /// Removes the interlocks that a new configuration does not have, and invalidates the verdicts
+    /// of those whose configuration changed. Their state is unknown until the owner evaluates them
+    /// again. A latch is kept, unless the interlock's new stage does not latch.
+    pub(crate) fn apply_config_to_interlocks(
+        &mut self,
+        previous: &SiteSpec,
+        effects: &mut Vec<Effect>,
+    ) {
         for interlock in self.interlocks.states.keys().cloned().collect::<Vec<_>>() {
             let spec = self.site.interlocks.get(&interlock);
             let before = previous.interlocks.get(&interlock);
-            let Some(state) = self.interlocks.states.get_mut(&interlock) else { continue };
+            let Some(state) = self.interlocks.states.get_mut(&interlock) else {
+                continue;
+            };
             match spec {
                 Some(spec) if Some(spec) == before => continue,
                 Some(spec) => {
@@ -180,7 +342,8 @@ impl Machine {
     }
 }
 
-/// Latches a tripped `protect` interlock, unless it is defeated. The cause of the first trip is kept.
+/// Latches a tripped `protect` interlock, unless it is defeated. The cause of the first trip is
+/// kept.
 pub(super) fn latch(state: &mut InterlockState, stage: InterlockStage, reason: &str) {
     if stage == InterlockStage::Protect && state.defeat.is_none() && !state.latched {
         (state.latched, state.latch_cause) = (true, reason.to_owned());
@@ -188,5 +351,9 @@ pub(super) fn latch(state: &mut InterlockState, stage: InterlockStage, reason: &
 }
 
 fn is_same_kind(previous: Option<&Verdict>, verdict: &Verdict) -> bool {
-    matches!((previous, verdict), (Some(Verdict::Healthy), Verdict::Healthy) | (Some(Verdict::Tripped { .. }), Verdict::Tripped { .. }))
+    matches!(
+        (previous, verdict),
+        (Some(Verdict::Healthy), Verdict::Healthy)
+            | (Some(Verdict::Tripped { .. }), Verdict::Tripped { .. })
+    )
 }

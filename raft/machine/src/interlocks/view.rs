@@ -43,7 +43,8 @@ impl fmt::Display for InterlockStatus {
 #[derive(Clone, Debug)]
 pub struct InterlockView<'a> {
     pub spec: &'a InterlockSpec,
-    /// The stored state. Unless [`Self::is_current`] is true, its verdict is from a previous owner or configuration.
+    /// The stored state. Unless [`Self::is_current`] is true, its verdict is from a previous owner
+    /// or configuration.
     pub state: InterlockState,
     /// Whether the verdict was reported under the current epoch and configuration.
     pub is_current: bool,
@@ -54,7 +55,9 @@ impl InterlockView<'_> {
     pub fn status(&self) -> InterlockStatus {
         match &self.state.verdict {
             Some(Verdict::Tripped { .. }) if self.is_current => InterlockStatus::Tripped,
-            Some(Verdict::Healthy) if self.is_current && self.state.latched => InterlockStatus::Latched,
+            Some(Verdict::Healthy) if self.is_current && self.state.latched => {
+                InterlockStatus::Latched
+            }
             Some(Verdict::Healthy) if self.is_current => InterlockStatus::Healthy,
             _ => InterlockStatus::Unknown,
         }
@@ -89,39 +92,85 @@ impl Machine {
     #[must_use]
     pub fn interlock(&self, name: &str) -> Option<InterlockView<'_>> {
         let spec = self.site.interlocks.get(name)?;
-        let state = self.interlocks.states.get(name).cloned().unwrap_or_default();
-        let epoch = spec.tags.first().map_or(Epoch(0), |tag| self.ownership(tag.segment()).epoch);
+        let state = self
+            .interlocks
+            .states
+            .get(name)
+            .cloned()
+            .unwrap_or_default();
+        let epoch = spec
+            .tags
+            .first()
+            .map_or(Epoch(0), |tag| self.ownership(tag.segment()).epoch);
         let is_current = state.epoch == epoch && epoch != Epoch(0);
-        Some(InterlockView { spec, state, is_current })
+        Some(InterlockView {
+            spec,
+            state,
+            is_current,
+        })
     }
 
     /// Returns every interlock, ordered by name.
     pub fn interlocks(&self) -> impl Iterator<Item = (&Name, InterlockView<'_>)> {
-        self.site.interlocks.keys().filter_map(|name| Some((name, self.interlock(name.as_str())?)))
+        self.site
+            .interlocks
+            .keys()
+            .filter_map(|name| Some((name, self.interlock(name.as_str())?)))
     }
 
     /// Returns the interlocks that guard a tag.
-    pub fn interlocks_of<'a>(&'a self, tag: &'a TagPath) -> impl Iterator<Item = (&'a Name, InterlockView<'a>)> {
-        let guarding = self.site.interlocks.iter().filter(move |(_, spec)| spec.tags.contains(tag));
+    pub fn interlocks_of<'a>(
+        &'a self,
+        tag: &'a TagPath,
+    ) -> impl Iterator<Item = (&'a Name, InterlockView<'a>)> {
+        let guarding = self
+            .site
+            .interlocks
+            .iter()
+            .filter(move |(_, spec)| spec.tags.contains(tag));
         guarding.filter_map(|(name, _)| Some((name, self.interlock(name.as_str())?)))
     }
 
-    /// Checks whether the interlocks allow a value that the tag has accepted. The safe value is always allowed.
+    /// Checks whether the interlocks allow a value that the tag has accepted. The safe value is
+    /// always allowed.
     ///
     /// # Errors
     /// Returns the code and a message that names the interlock.
-    pub(crate) fn check_interlocks(&self, tag: &TagPath, value: &Value) -> Result<(), (ErrorCode, Message)> {
-        let safe = self.site.tag(tag).is_some_and(|(_, spec)| spec.is_safe(value));
-        match self.interlocks_of(tag).find(|(_, view)| !safe && view.blocks()) {
+    pub(crate) fn check_interlocks(
+        &self,
+        tag: &TagPath,
+        value: &Value,
+    ) -> Result<(), (ErrorCode, Message)> {
+        let safe = self
+            .site
+            .tag(tag)
+            .is_some_and(|(_, spec)| spec.is_safe(value));
+        match self
+            .interlocks_of(tag)
+            .find(|(_, view)| !safe && view.blocks())
+        {
             None => Ok(()),
-            Some((name, view)) => Err((ErrorCode::InterlockTripped, self.describe_blocked(name, tag, &view))),
+            Some((name, view)) => Err((
+                ErrorCode::InterlockTripped,
+                self.describe_blocked(name, tag, &view),
+            )),
         }
     }
 
     /// Describes which interlock blocks a tag, why, and which value may still be set.
-    pub(crate) fn describe_blocked(&self, name: &Name, tag: &TagPath, view: &InterlockView<'_>) -> Message {
+    pub(crate) fn describe_blocked(
+        &self,
+        name: &Name,
+        tag: &TagPath,
+        view: &InterlockView<'_>,
+    ) -> Message {
         let spec = self.site.tag(tag).map(|(_, spec)| spec);
-        let safe = spec.and_then(|spec| Some(text::with_unit(&text::tag_value(Some(spec), spec.safe.as_ref()?), &spec.unit)));
+        let safe = spec.and_then(|spec| {
+            Some(text::with_unit(
+                &text::tag_value(Some(spec), spec.safe.as_ref()?),
+                &spec.unit,
+            ))
+        });
         let exception = safe.map_or_else(Message::default, |safe| msg!(except_to, safe));
         let (stage, reason) = (view.spec.stage.as_str(), view.describe_requirement());
         msg!(interlock_blocks, stage, name, tag, exception, reason)

@@ -1,8 +1,10 @@
-//! The logbook: users' notes about a time or a span, and about tags or devices. It needs feature level 3.
+//! The logbook: users' notes about a time or a span, and about tags or devices. It needs feature
+//! level 3.
 //!
-//! An edit adds a version and keeps the earlier ones. Notes are never dropped automatically. An alarm asks for an export at
-//! [`LOGBOOK_ALARM_BYTES`], and new text is refused at [`LOGBOOK_BYTES_MAX`]. A correction of the site time does not change notes, because
-//! they are records like the audit log.
+//! An edit adds a version and keeps the earlier ones. Notes are never dropped automatically. An
+//! alarm asks for an export at [`LOGBOOK_ALARM_BYTES`], and new text is refused at
+//! [`LOGBOOK_BYTES_MAX`]. A correction of the site time does not change notes, because they are
+//! records like the audit log.
 
 mod store;
 
@@ -15,17 +17,22 @@ use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len, quoted};
 use crate::{FeatureLevel, Machine, RequestOrigin};
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandId, ErrorCode, LogIndex, Message, Name, Scope, TagPath, Timestamp, msg};
+use labkeeper_model::{
+    AlarmId, CommandId, ErrorCode, LogIndex, Message, Name, Scope, TagPath, Timestamp, msg,
+};
 
-/// Maximum length of a note's text, and of its reference to a trend. It is about a page of text, or a URL with ten long tags.
+/// Maximum length of a note's text, and of its reference to a trend. It is about a page of text, or
+/// a URL with ten long tags.
 pub const NOTE_TEXT_BYTES_MAX: usize = 4 << 10;
 /// Maximum number of tags and devices of a note. It covers all ten tags of a trend.
 pub const NOTE_SUBJECTS_MAX: usize = 16;
-/// Maximum number of versions of a note. The largest note then takes 1.2 MB, which fits one page of a response.
+/// Maximum number of versions of a note. The largest note then takes 1.2 MB, which fits one page of
+/// a response.
 pub const NOTE_VERSIONS_MAX: usize = 100;
 /// The size at which an alarm asks for an export. It holds about 90,000 notes of one sentence.
 pub const LOGBOOK_ALARM_BYTES: usize = 32 << 20;
-/// The size above which new text is refused. The margin above the alarm lasts a year at 100 notes a day.
+/// The size above which new text is refused. The margin above the alarm lasts a year at 100 notes a
+/// day.
 pub const LOGBOOK_BYTES_MAX: usize = 48 << 20;
 /// The id of the alarm that asks for an export.
 pub const LOGBOOK_ALARM: &str = "system/logbook-full/site";
@@ -36,7 +43,11 @@ const SUBJECT_LEN_MAX: usize = crate::audit::TARGET_LEN_MAX;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogbookOp {
     /// Adds a note.
-    Add { request_id: CommandId, content: NoteContent, pinned: bool },
+    Add {
+        request_id: CommandId,
+        content: NoteContent,
+        pinned: bool,
+    },
     /// Adds a version to a note, or changes its pin, or both.
     Edit {
         number: u64,
@@ -45,28 +56,43 @@ pub enum LogbookOp {
         expected_revision: u32,
         pinned: Option<bool>,
     },
-    /// Deletes the notes that ended before a time, are not pinned, and have not changed since the log entry `exported`.
+    /// Deletes the notes that ended before a time, are not pinned, and have not changed since the
+    /// log entry `exported`.
     Prune { before_ms: i64, exported: LogIndex },
 }
 
 impl LogbookOp {
-    /// Checks the limits that do not depend on the state. A node calls this before it proposes the operation.
+    /// Checks the limits that do not depend on the state. A node calls this before it proposes the
+    /// operation.
     ///
     /// # Errors
     /// Returns `BadRequest` if the text is empty, a part is too long, or a time is out of range.
     pub fn check(&self) -> Result<(), Rejection> {
-        let Some(content) = self.content() else { return Ok(()) };
+        let Some(content) = self.content() else {
+            return Ok(());
+        };
         if content.text.trim_ascii().is_empty() {
             return Err(bad_request(msg!(note_has_no_text)));
         }
         check_len("the note's text", &content.text, NOTE_TEXT_BYTES_MAX)?;
         check_len("the note's trend", &content.trend, NOTE_TEXT_BYTES_MAX)?;
         if content.about.len() > NOTE_SUBJECTS_MAX {
-            return Err(bad_request(msg!(note_has_too_many_subjects, content.about.len(), NOTE_SUBJECTS_MAX)));
+            return Err(bad_request(msg!(
+                note_has_too_many_subjects,
+                content.about.len(),
+                NOTE_SUBJECTS_MAX
+            )));
         }
-        content.about.iter().try_for_each(|subject| check_len("the name of a tag or device", subject, SUBJECT_LEN_MAX))?;
+        content.about.iter().try_for_each(|subject| {
+            check_len("the name of a tag or device", subject, SUBJECT_LEN_MAX)
+        })?;
         let valid_times = 0..=Timestamp(i64::MAX).as_millis();
-        if content.at_ms.iter().chain(&content.end_ms).any(|time| !valid_times.contains(time)) {
+        if content
+            .at_ms
+            .iter()
+            .chain(&content.end_ms)
+            .any(|time| !valid_times.contains(time))
+        {
             return Err(bad_request(msg!(note_times_out_of_range)));
         }
         Ok(())
@@ -111,50 +137,118 @@ impl Machine {
         &self.logbook
     }
 
-    /// A note needs the same permission as a comment on an alarm, on every device that it names before and after the change.
-    pub(crate) fn authorize_logbook_op(&self, caller: &Identity<'_>, op: &LogbookOp) -> Result<(), Rejection> {
+    /// A note needs the same permission as a comment on an alarm, on every device that it names
+    /// before and after the change.
+    pub(crate) fn authorize_logbook_op(
+        &self,
+        caller: &Identity<'_>,
+        op: &LogbookOp,
+    ) -> Result<(), Rejection> {
         let stored = match op {
             LogbookOp::Add { .. } => None,
             LogbookOp::Edit { number, .. } => self.logbook.note(*number),
-            LogbookOp::Prune { .. } => return caller.require(Permission::Configure, &AccessTarget::Site),
+            LogbookOp::Prune { .. } => {
+                return caller.require(Permission::Configure, &AccessTarget::Site);
+            }
         };
-        let is_general_note_of_other = stored.is_some_and(|note| note.current.content.about.is_empty() && note.author() != caller.name);
-        let place = if is_general_note_of_other { AccessTarget::Site } else { AccessTarget::Anywhere };
+        let is_general_note_of_other = stored.is_some_and(|note| {
+            note.current.content.about.is_empty() && note.author() != caller.name
+        });
+        let place = if is_general_note_of_other {
+            AccessTarget::Site
+        } else {
+            AccessTarget::Anywhere
+        };
         caller.require(Permission::Acknowledge, &place)?;
-        let contents = op.content().into_iter().chain(stored.map(|note| &note.current.content));
-        contents.flat_map(|content| &content.about).try_for_each(|subject| {
-            let target = Name::new(device_name(subject)).map_or(AccessTarget::Site, |name| AccessTarget::Scope(Scope::Device(name)));
-            caller.require(Permission::Acknowledge, &target)
-        })
+        let contents = op
+            .content()
+            .into_iter()
+            .chain(stored.map(|note| &note.current.content));
+        contents
+            .flat_map(|content| &content.about)
+            .try_for_each(|subject| {
+                let target = Name::new(device_name(subject)).map_or(AccessTarget::Site, |name| {
+                    AccessTarget::Scope(Scope::Device(name))
+                });
+                caller.require(Permission::Acknowledge, &target)
+            })
     }
 
-    pub(crate) fn logbook_op(&mut self, op: LogbookOp, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn logbook_op(
+        &mut self,
+        op: LogbookOp,
+        origin: &RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
         if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(logbook_needs_level_3)));
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(logbook_needs_level_3),
+            ));
         }
         op.check()?;
         match op {
-            LogbookOp::Add { request_id, content, pinned } => self.add_note(request_id, content, pinned, &origin.actor)?,
-            LogbookOp::Edit { number, content, expected_revision, pinned } => {
+            LogbookOp::Add {
+                request_id,
+                content,
+                pinned,
+            } => self.add_note(request_id, content, pinned, &origin.actor)?,
+            LogbookOp::Edit {
+                number,
+                content,
+                expected_revision,
+                pinned,
+            } => {
                 self.edit_note(number, content, expected_revision, pinned, &origin.actor)?;
             }
-            LogbookOp::Prune { before_ms, exported } => self.prune_notes(before_ms, exported, origin),
+            LogbookOp::Prune {
+                before_ms,
+                exported,
+            } => self.prune_notes(before_ms, exported, origin),
         }
         if let Some(alarm) = AlarmId::parse(LOGBOOK_ALARM) {
             let text = msg!(logbook_almost_full);
-            self.set_internal_alarm(&alarm, self.logbook.bytes() >= LOGBOOK_ALARM_BYTES, Priority::Medium, text, effects);
+            self.set_internal_alarm(
+                &alarm,
+                self.logbook.bytes() >= LOGBOOK_ALARM_BYTES,
+                Priority::Medium,
+                text,
+                effects,
+            );
         }
         Ok(Reply::Done)
     }
 
-    fn add_note(&mut self, request_id: CommandId, content: NoteContent, pinned: bool, actor: &str) -> Result<(), Rejection> {
+    fn add_note(
+        &mut self,
+        request_id: CommandId,
+        content: NoteContent,
+        pinned: bool,
+        actor: &str,
+    ) -> Result<(), Rejection> {
         let current = self.new_note_version(content, None, actor)?;
         // The number saturates after 2^64 notes, which no site can write.
         let number = self.logbook.last_number().saturating_add(1);
-        let note = Note { number, request_id, earlier: Vec::new(), current, pinned, log_index: self.applied };
-        self.store_note(note, if pinned { msg!(note_added_and_pinned) } else { msg!(note_added) }, "", actor)
+        let note = Note {
+            number,
+            request_id,
+            earlier: Vec::new(),
+            current,
+            pinned,
+            log_index: self.applied,
+        };
+        self.store_note(
+            note,
+            if pinned {
+                msg!(note_added_and_pinned)
+            } else {
+                msg!(note_added)
+            },
+            "",
+            actor,
+        )
     }
 
     fn edit_note(
@@ -170,13 +264,19 @@ impl Machine {
         let before = note.current.content.text.clone();
         let mut changes = Vec::new();
         if let Some(content) = content {
-            if expected_revision != 0 && usize::try_from(expected_revision).ok() != Some(note.revision()) {
+            if expected_revision != 0
+                && usize::try_from(expected_revision).ok() != Some(note.revision())
+            {
                 let message = msg!(note_conflict, note.current.author, note.revision(), number);
                 return Err(Rejection::new(ErrorCode::NoteConflict, message));
             }
             if content != note.current.content {
                 if note.revision() >= NOTE_VERSIONS_MAX {
-                    return Err(bad_request(msg!(note_has_too_many_versions, number, NOTE_VERSIONS_MAX)));
+                    return Err(bad_request(msg!(
+                        note_has_too_many_versions,
+                        number,
+                        NOTE_VERSIONS_MAX
+                    )));
                 }
                 let version = self.new_note_version(content, Some(&note.current.content), actor)?;
                 let replaced = std::mem::replace(&mut note.current, version);
@@ -186,7 +286,11 @@ impl Machine {
         }
         if let Some(pinned) = pinned.filter(|pinned| *pinned != note.pinned) {
             note.pinned = pinned;
-            changes.push(if pinned { msg!(note_pinned) } else { msg!(note_unpinned) });
+            changes.push(if pinned {
+                msg!(note_pinned)
+            } else {
+                msg!(note_unpinned)
+            });
         }
         if changes.is_empty() {
             return Ok(());
@@ -196,9 +300,17 @@ impl Machine {
     }
 
     /// Completes and validates the content of a new version.
-    fn new_note_version(&self, content: NoteContent, previous: Option<&NoteContent>, actor: &str) -> Result<NoteVersion, Rejection> {
+    fn new_note_version(
+        &self,
+        content: NoteContent,
+        previous: Option<&NoteContent>,
+        actor: &str,
+    ) -> Result<NoteVersion, Rejection> {
         let written_ms = self.time.as_millis();
-        let at_ms = content.at_ms.or(previous.and_then(|previous| previous.at_ms)).unwrap_or(written_ms);
+        let at_ms = content
+            .at_ms
+            .or(previous.and_then(|previous| previous.at_ms))
+            .unwrap_or(written_ms);
         if content.end_ms.is_some_and(|end_ms| end_ms < at_ms) {
             return Err(bad_request(msg!(note_span_ends_before_it_begins)));
         }
@@ -206,12 +318,24 @@ impl Machine {
         for subject in &content.about {
             // A note stays editable after its device has been removed from the site.
             let is_unchanged = previous.is_some_and(|previous| previous.about.contains(subject));
-            let path = if is_unchanged { subject.clone() } else { self.resolve_note_subject(subject)? };
+            let path = if is_unchanged {
+                subject.clone()
+            } else {
+                self.resolve_note_subject(subject)?
+            };
             if !about.contains(&path) {
                 about.push(path);
             }
         }
-        let version = NoteVersion { content: NoteContent { at_ms: Some(at_ms), about, ..content }, author: actor.to_owned(), written_ms };
+        let version = NoteVersion {
+            content: NoteContent {
+                at_ms: Some(at_ms),
+                about,
+                ..content
+            },
+            author: actor.to_owned(),
+            written_ms,
+        };
         if self.logbook.bytes() + version.bytes() > LOGBOOK_BYTES_MAX {
             return Err(Rejection::new(ErrorCode::LogbookFull, msg!(logbook_full)));
         }
@@ -224,20 +348,41 @@ impl Machine {
             return Ok(subject.to_owned());
         }
         let name = device_name(subject);
-        let path = self.site.devices.get(name).map(|device| format!("{}/{name}", device.segment));
+        let path = self
+            .site
+            .devices
+            .get(name)
+            .map(|device| format!("{}/{name}", device.segment));
         path.filter(|path| subject == name || subject == path.as_str())
-            .ok_or_else(|| Rejection::new(ErrorCode::UnknownTag, msg!(unknown_note_subject, quoted(subject))))
+            .ok_or_else(|| {
+                Rejection::new(
+                    ErrorCode::UnknownTag,
+                    msg!(unknown_note_subject, quoted(subject)),
+                )
+            })
     }
 
     /// Stores a new or changed note, and writes its audit entry.
-    fn store_note(&mut self, note: Note, change: Message, text_before: &str, actor: &str) -> Result<(), Rejection> {
+    fn store_note(
+        &mut self,
+        note: Note,
+        change: Message,
+        text_before: &str,
+        actor: &str,
+    ) -> Result<(), Rejection> {
         let content = &note.current.content;
         if note.pinned && content.about.is_empty() {
             return Err(bad_request(msg!(pinned_note_must_name_tag_or_device)));
         }
         let detail = msg!(note_changed, note.number, change);
         self.audit_change(
-            AuditEvent { actor, action: "note", target: audit_target(content), detail, reason: "" },
+            AuditEvent {
+                actor,
+                action: "note",
+                target: audit_target(content),
+                detail,
+                reason: "",
+            },
             text_before,
             &content.text,
         );
@@ -247,9 +392,21 @@ impl Machine {
 
     fn prune_notes(&mut self, before_ms: i64, exported: LogIndex, origin: &RequestOrigin) {
         let count_before = self.logbook.count();
-        self.logbook.remove_where(|note| !note.pinned && note.end_ms() < before_ms && note.log_index <= exported);
+        self.logbook.remove_where(|note| {
+            !note.pinned && note.end_ms() < before_ms && note.log_index <= exported
+        });
         let remaining = self.logbook.count();
-        let detail = msg!(notes_pruned, count_before.saturating_sub(remaining), remaining);
-        self.write_audit(AuditEvent { actor: &origin.actor, action: "note", target: "logbook", detail, reason: &origin.reason });
+        let detail = msg!(
+            notes_pruned,
+            count_before.saturating_sub(remaining),
+            remaining
+        );
+        self.write_audit(AuditEvent {
+            actor: &origin.actor,
+            action: "note",
+            target: "logbook",
+            detail,
+            reason: &origin.reason,
+        });
     }
 }

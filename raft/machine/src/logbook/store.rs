@@ -1,13 +1,14 @@
 //! Stores the logbook's notes so that a copy of the whole logbook costs one reference count.
 //!
-//! Readers take such a copy under the state's lock, and search it afterwards. The notes are stored in shared blocks, so a change during a
-//! search copies only one block and the list of blocks.
+//! Readers take such a copy under the state's lock, and search it afterwards. The notes are stored
+//! in shared blocks, so a change during a search copies only one block and the list of blocks.
 
 use labkeeper_model::{CommandId, LogIndex};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The range of note numbers in one block. A full logbook has at most 200,000 notes, so a block and the list of blocks have similar sizes.
+/// The range of note numbers in one block. A full logbook has at most 200,000 notes, so a block and
+/// the list of blocks have similar sizes.
 const BLOCK_NUMBERS: u64 = 512;
 /// The memory that a version takes in addition to its texts.
 const VERSION_OVERHEAD_BYTES: usize = 256;
@@ -40,7 +41,11 @@ impl NoteVersion {
     #[must_use]
     pub fn bytes(&self) -> usize {
         let about: usize = self.content.about.iter().map(String::len).sum();
-        VERSION_OVERHEAD_BYTES + self.content.text.len() + self.content.trend.len() + self.author.len() + about
+        VERSION_OVERHEAD_BYTES
+            + self.content.text.len()
+            + self.content.trend.len()
+            + self.author.len()
+            + about
     }
 }
 
@@ -75,7 +80,10 @@ impl Note {
     /// Returns the time of the event, or the start of its span.
     #[must_use]
     pub fn at_ms(&self) -> i64 {
-        self.current.content.at_ms.unwrap_or(self.current.written_ms)
+        self.current
+            .content
+            .at_ms
+            .unwrap_or(self.current.written_ms)
     }
 
     /// Returns the end of the span, or the time of the event if there is no span.
@@ -87,7 +95,11 @@ impl Note {
     /// Returns the size of all versions.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.earlier.iter().chain([&self.current]).map(NoteVersion::bytes).sum()
+        self.earlier
+            .iter()
+            .chain([&self.current])
+            .map(NoteVersion::bytes)
+            .sum()
     }
 }
 
@@ -106,7 +118,10 @@ impl Logbook {
     /// Builds a logbook from the notes of a snapshot.
     #[must_use]
     pub fn restore(notes: Vec<Note>, last_number: u64) -> Self {
-        let mut logbook = Self { last_number, ..Self::default() };
+        let mut logbook = Self {
+            last_number,
+            ..Self::default()
+        };
         for note in notes {
             logbook.insert(note);
         }
@@ -115,12 +130,18 @@ impl Logbook {
 
     /// Returns the notes, ordered by number.
     pub fn notes(&self) -> impl DoubleEndedIterator<Item = &Note> {
-        self.blocks.values().flat_map(|block| block.values()).map(|note| &**note)
+        self.blocks
+            .values()
+            .flat_map(|block| block.values())
+            .map(|note| &**note)
     }
 
     #[must_use]
     pub fn note(&self, number: u64) -> Option<&Note> {
-        self.blocks.get(&(number / BLOCK_NUMBERS))?.get(&number).map(|note| &**note)
+        self.blocks
+            .get(&(number / BLOCK_NUMBERS))?
+            .get(&number)
+            .map(|note| &**note)
     }
 
     /// Returns the number of notes.
@@ -145,7 +166,9 @@ impl Logbook {
     pub(super) fn insert(&mut self, note: Note) {
         self.last_number = self.last_number.max(note.number);
         self.bytes += note.bytes();
-        let block = Arc::make_mut(&mut self.blocks).entry(note.number / BLOCK_NUMBERS).or_default();
+        let block = Arc::make_mut(&mut self.blocks)
+            .entry(note.number / BLOCK_NUMBERS)
+            .or_default();
         if let Some(replaced) = Arc::make_mut(block).insert(note.number, Arc::new(note)) {
             self.bytes = self.bytes.saturating_sub(replaced.bytes());
         }
@@ -155,7 +178,11 @@ impl Logbook {
     pub(super) fn remove_where(&mut self, condition: impl Fn(&Note) -> bool) {
         let blocks = Arc::make_mut(&mut self.blocks);
         for block in blocks.values_mut() {
-            let freed: usize = block.values().filter(|note| condition(note)).map(|note| note.bytes()).sum();
+            let freed: usize = block
+                .values()
+                .filter(|note| condition(note))
+                .map(|note| note.bytes())
+                .sum();
             if freed > 0 {
                 Arc::make_mut(block).retain(|_, note| !condition(note));
                 self.bytes = self.bytes.saturating_sub(freed);
@@ -164,7 +191,8 @@ impl Logbook {
         blocks.retain(|_, block| !block.is_empty());
     }
 
-    /// Skips note numbers after a restore, because users may have quoted the numbers of notes that the backup does not have.
+    /// Skips note numbers after a restore, because users may have quoted the numbers of notes that
+    /// the backup does not have.
     pub(crate) fn skip_numbers(&mut self, count: u64) {
         if self.last_number > 0 {
             self.last_number = self.last_number.saturating_add(count);

@@ -6,16 +6,18 @@
 //!                                           +________________________________________|          system/notify-failed/ROUTE
 //! ```
 //!
-//! From feature level 4 on, a notification is not given up while its alarm is active. The route's alarm is still raised after
-//! `ATTEMPTS_MAX` attempts, or at once after a permanent refusal.
+//! From feature level 4 on, a notification is not given up while its alarm is active. The route's
+//! alarm is still raised after `ATTEMPTS_MAX` attempts, or at once after a permanent refusal.
 //!
-//! A notification enters the state in the same entry as the change of its alarm, so none is lost with a leader. If a leader fails after
-//! sending and before the entry that records the delivery, the notification is sent again. Each carries a key that is the same on every
-//! node, so the recipient can detect the duplicate.
+//! A notification enters the state in the same entry as the change of its alarm, so none is lost
+//! with a leader. If a leader fails after sending and before the entry that records the delivery,
+//! the notification is sent again. Each carries a key that is the same on every node, so the
+//! recipient can detect the duplicate.
 //!
-//! A change that is not announced (shelved, suppressed, out of service, diagnostic, a further cycle of a chattering alarm) creates no
-//! notification. The exception is a route with `resolved`, which is notified each time a shown alarm is raised or cleared. Otherwise its
-//! recipient would treat an active alarm as resolved.
+//! A change that is not announced (shelved, suppressed, out of service, diagnostic, a further cycle
+//! of a chattering alarm) creates no notification. The exception is a route with `resolved`, which
+//! is notified each time a shown alarm is raised or cleared. Otherwise its recipient would treat an
+//! active alarm as resolved.
 //!
 //! This module does not deal with HTTP or mail.
 
@@ -32,8 +34,8 @@ use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, ErrorCode, Message, Name, Timestamp, msg};
 use std::sync::Arc;
 
-/// The leader's reports on the delivery of notifications. A report about a notification that has left the outbox is ignored, so a retry is
-/// harmless.
+/// The leader's reports on the delivery of notifications. A report about a notification that has
+/// left the outbox is ignored, so a retry is harmless.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NotificationCommand {
     /// The notifications were delivered.
@@ -42,13 +44,19 @@ pub enum NotificationCommand {
     Failed {
         /// The number of the notification.
         number: u64,
-        /// The number of the attempt, from 1. A report about any attempt but the next one is ignored.
+        /// The number of the attempt, from 1. A report about any attempt but the next one is
+        /// ignored.
         attempt: u32,
         error: String,
     },
     /// Like `Failed`, for a refusal that a user must correct. From feature level 4 on.
-    FailedPermanently { number: u64, attempt: u32, error: String },
-    /// The webhook has received a notification whose mail is still pending. This keeps the next leader from posting it again.
+    FailedPermanently {
+        number: u64,
+        attempt: u32,
+        error: String,
+    },
+    /// The webhook has received a notification whose mail is still pending. This keeps the next
+    /// leader from posting it again.
     Posted {
         /// The number of the notification.
         number: u64,
@@ -102,52 +110,105 @@ impl Machine {
 
     /// Returns the delivery statistics of each configured route, ordered by name.
     pub fn route_stats(&self) -> impl Iterator<Item = (&Name, RouteStats)> {
-        let stats_of = |route: &Name| self.notifications.routes().get(route).cloned().unwrap_or_default();
-        self.site.routes.keys().map(move |route| (route, stats_of(route)))
+        let stats_of = |route: &Name| {
+            self.notifications
+                .routes()
+                .get(route)
+                .cloned()
+                .unwrap_or_default()
+        };
+        self.site
+            .routes
+            .keys()
+            .map(move |route| (route, stats_of(route)))
     }
 
     /// Returns when the next delivery attempt is due; `None` if no notification is pending.
     #[must_use]
     pub fn next_notification_at(&self) -> Option<Timestamp> {
-        self.pending_notifications().map(|pending| pending.next).min()
+        self.pending_notifications()
+            .map(|pending| pending.next)
+            .min()
     }
 
-    pub(crate) fn notifications_command(&mut self, command: NotificationCommand) -> Result<Reply, Rejection> {
+    pub(crate) fn notifications_command(
+        &mut self,
+        command: NotificationCommand,
+    ) -> Result<Reply, Rejection> {
         match command {
-            NotificationCommand::Sent { numbers } => numbers.into_iter().for_each(|number| self.record_delivery(number)),
-            NotificationCommand::Failed { number, attempt, error } => self.record_failed_attempt(number, attempt, error, false),
-            NotificationCommand::FailedPermanently { number, attempt, error } => self.record_failed_attempt(number, attempt, error, true),
+            NotificationCommand::Sent { numbers } => numbers
+                .into_iter()
+                .for_each(|number| self.record_delivery(number)),
+            NotificationCommand::Failed {
+                number,
+                attempt,
+                error,
+            } => self.record_failed_attempt(number, attempt, error, false),
+            NotificationCommand::FailedPermanently {
+                number,
+                attempt,
+                error,
+            } => self.record_failed_attempt(number, attempt, error, true),
             NotificationCommand::Posted { number } => {
                 for earlier in self.overtaken_by(number) {
                     self.notifications.mark_posted(earlier.number);
                 }
                 self.notifications.mark_posted(number);
             }
-            NotificationCommand::RecipientsRefused { route, error } if self.site.routes.contains_key(&route) => {
-                self.notifications.set_refused_recipients(&route, truncate(error, MESSAGE_LEN_MAX));
+            NotificationCommand::RecipientsRefused { route, error }
+                if self.site.routes.contains_key(&route) =>
+            {
+                self.notifications
+                    .set_refused_recipients(&route, truncate(error, MESSAGE_LEN_MAX));
             }
-            NotificationCommand::TestResponse { route, text } if self.site.routes.contains_key(&route) => {
-                self.notifications.set_test_response(&route, truncate(text, MESSAGE_LEN_MAX));
+            NotificationCommand::TestResponse { route, text }
+                if self.site.routes.contains_key(&route) =>
+            {
+                self.notifications
+                    .set_test_response(&route, truncate(text, MESSAGE_LEN_MAX));
             }
             // The route has been removed since.
-            NotificationCommand::RecipientsRefused { .. } | NotificationCommand::TestResponse { .. } => {}
+            NotificationCommand::RecipientsRefused { .. }
+            | NotificationCommand::TestResponse { .. } => {}
         }
         Ok(Reply::Done)
     }
 
-    /// Returns whether a route's recipient tracks the state of alarms, and must therefore get their changes in order.
+    /// Returns whether a route's recipient tracks the state of alarms, and must therefore get their
+    /// changes in order.
     fn keeps_order(&self, route: &Name) -> bool {
-        self.feature_level >= FeatureLevel::Four && self.site.routes.get(route).is_some_and(|spec| spec.resolved)
+        self.feature_level >= FeatureLevel::Four
+            && self
+                .site
+                .routes
+                .get(route)
+                .is_some_and(|spec| spec.resolved)
     }
 
     /// Returns the failed notifications that must not arrive after this one.
     fn overtaken_by(&self, number: u64) -> Vec<Arc<PendingNotification>> {
-        let Some(later) = self.notifications.pending().get(&number).filter(|later| self.keeps_order(&later.route)) else { return vec![] };
-        self.pending_notifications().filter(|earlier| earlier.attempts > 0 && earlier.precedes(later)).cloned().collect()
+        let Some(later) = self
+            .notifications
+            .pending()
+            .get(&number)
+            .filter(|later| self.keeps_order(&later.route))
+        else {
+            return vec![];
+        };
+        self.pending_notifications()
+            .filter(|earlier| earlier.attempts > 0 && earlier.precedes(later))
+            .cloned()
+            .collect()
     }
 
     fn queue_notification(&mut self, route: &Name, notification: &Notification) {
-        self.notifications.push(route, notification, self.applied, self.time, self.feature_level);
+        self.notifications.push(
+            route,
+            notification,
+            self.applied,
+            self.time,
+            self.feature_level,
+        );
         if self.keeps_order(route) {
             self.notifications.retry_predecessor(self.time);
         }
@@ -155,7 +216,8 @@ impl Machine {
 
     fn record_delivery(&mut self, number: u64) {
         for earlier in self.overtaken_by(number) {
-            self.notifications.abandon(&earlier, msg!(notification_overtaken));
+            self.notifications
+                .abandon(&earlier, msg!(notification_overtaken));
         }
         if self.feature_level >= FeatureLevel::Four {
             self.notifications.mark_sent_and_recover(number, self.time);
@@ -164,34 +226,62 @@ impl Machine {
         }
     }
 
-    fn record_failed_attempt(&mut self, number: u64, attempt: u32, error: String, is_permanent: bool) {
+    fn record_failed_attempt(
+        &mut self,
+        number: u64,
+        attempt: u32,
+        error: String,
+        is_permanent: bool,
+    ) {
         let error = truncate(error, MESSAGE_LEN_MAX);
         if self.feature_level < FeatureLevel::Four {
-            self.notifications.mark_failed(number, attempt, &error, self.time);
+            self.notifications
+                .mark_failed(number, attempt, &error, self.time);
             return;
         }
-        let Some(pending) = self.notifications.reschedule(number, attempt, &error, self.time) else { return };
+        let Some(pending) = self
+            .notifications
+            .reschedule(number, attempt, &error, self.time)
+        else {
+            return;
+        };
         if attempt >= ATTEMPTS_MAX && !self.announces_active_alarm(&pending) {
-            self.notifications.give_up(&pending, msg!(failed_after_attempts, error, attempt));
+            self.notifications
+                .give_up(&pending, msg!(failed_after_attempts, error, attempt));
         } else if (is_permanent || attempt >= ATTEMPTS_MAX) && !pending.is_about_own_route() {
             self.notifications.set_failing(&pending.route, error.into());
         }
     }
 
-    /// Returns whether a notification is its route's latest one about an active alarm. A recurring alarm thus cannot fill the outbox.
+    /// Returns whether a notification is its route's latest one about an active alarm. A recurring
+    /// alarm thus cannot fill the outbox.
     fn announces_active_alarm(&self, pending: &PendingNotification) -> bool {
-        let mut later = self.pending_notifications().filter(|other| other.number > pending.number);
-        self.alarms.records().get(&pending.alarm).is_some_and(|alarm| alarm.condition.is_active())
+        let mut later = self
+            .pending_notifications()
+            .filter(|other| other.number > pending.number);
+        self.alarms
+            .records()
+            .get(&pending.alarm)
+            .is_some_and(|alarm| alarm.condition.is_active())
             && !pending.transition.starts_with(CLEARED_PREFIX)
             && !later.any(|other| other.route == pending.route && other.alarm == pending.alarm)
     }
 
-    /// Queues a test notification for one route, regardless of the route's filters. It tests only the delivery.
-    pub(crate) fn test_route(&mut self, route: &Name, actor: &str, reason: &str) -> Result<Reply, Rejection> {
+    /// Queues a test notification for one route, regardless of the route's filters. It tests only
+    /// the delivery.
+    pub(crate) fn test_route(
+        &mut self,
+        route: &Name,
+        actor: &str,
+        reason: &str,
+    ) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if !self.site.routes.contains_key(route) {
-            return Err(Rejection::new(ErrorCode::UnknownRoute, msg!(unknown_route, route)));
+            return Err(Rejection::new(
+                ErrorCode::UnknownRoute,
+                msg!(unknown_route, route),
+            ));
         }
         let alarm = AlarmId::notify_test(route);
         let text = self.stored(msg!(route_test, actor, route, reason), MESSAGE_LEN_MAX);
@@ -204,33 +294,60 @@ impl Machine {
             segment: None,
             text,
         };
-        self.notifications.push(route, &notification, self.applied, self.time, self.feature_level);
-        self.write_audit(AuditEvent { actor, action: "notify", target: route.as_str(), detail: msg!(route_tested), reason });
+        self.notifications.push(
+            route,
+            &notification,
+            self.applied,
+            self.time,
+            self.feature_level,
+        );
+        self.write_audit(AuditEvent {
+            actor,
+            action: "notify",
+            target: route.as_str(),
+            detail: msg!(route_tested),
+            reason,
+        });
         Ok(Reply::Done)
     }
 
     /// Queues a notification once for each route whose filters match it.
     pub(crate) fn notify(&mut self, notification: &Notification) {
         let (site, now) = (Arc::clone(&self.site), self.time);
-        for (route, _) in site.routes.iter().filter(|(_, spec)| route::accepts(spec, notification, now)) {
+        for (route, _) in site
+            .routes
+            .iter()
+            .filter(|(_, spec)| route::accepts(spec, notification, now))
+        {
             self.queue_notification(route, notification);
         }
     }
 
-    /// Queues a notification for each route with `resolved` whose filters matched at `raised_at`, when the alarm was raised.
-    pub(crate) fn notify_resolved_routes(&mut self, notification: &Notification, raised_at: Timestamp) {
+    /// Queues a notification for each route with `resolved` whose filters matched at `raised_at`,
+    /// when the alarm was raised.
+    pub(crate) fn notify_resolved_routes(
+        &mut self,
+        notification: &Notification,
+        raised_at: Timestamp,
+    ) {
         let site = Arc::clone(&self.site);
-        for (route, _) in site.routes.iter().filter(|(_, spec)| spec.resolved && route::accepts(spec, notification, raised_at)) {
+        for (route, _) in site
+            .routes
+            .iter()
+            .filter(|(_, spec)| spec.resolved && route::accepts(spec, notification, raised_at))
+        {
             self.queue_notification(route, notification);
         }
     }
 
-    /// Runs after each command. Drops the data of removed routes, and raises and clears the alarms about failing routes. Raising such an
-    /// alarm queues further notifications. The loop still terminates, because each route's alarm is raised only once.
+    /// Runs after each command. Drops the data of removed routes, and raises and clears the alarms
+    /// about failing routes. Raising such an alarm queues further notifications. The loop still
+    /// terminates, because each route's alarm is raised only once.
     pub(crate) fn update_route_alarms(&mut self, effects: &mut Vec<Effect>) {
         if effects.contains(&Effect::SiteChanged) {
             let site = Arc::clone(&self.site);
-            self.notifications.retain_routes(|route| site.routes.contains_key(route));
+            self.notifications
+                .retain_routes(|route| site.routes.contains_key(route));
         }
         while let Some(route) = self.notifications.pop_dirty_route() {
             self.update_route_alarm(&route, effects);
@@ -239,14 +356,32 @@ impl Machine {
 
     fn update_route_alarm(&mut self, route: &Name, effects: &mut Vec<Effect>) {
         let alarm = AlarmId::notify_failed(route);
-        let error = self.notifications.routes().get(route).and_then(|stats| stats.failing.clone());
-        let was_active = self.alarm(&alarm).is_some_and(|stored| stored.reported().active.is_some());
+        let error = self
+            .notifications
+            .routes()
+            .get(route)
+            .and_then(|stats| stats.failing.clone());
+        let was_active = self
+            .alarm(&alarm)
+            .is_some_and(|stored| stored.reported().active.is_some());
         if was_active == error.is_some() {
             return;
         }
-        let text = error.as_ref().map_or_else(Message::default, |error| msg!(route_failing, route, error));
-        let detail = if error.is_some() { text.clone() } else { msg!(route_recovered) };
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "notify", target: route.as_str(), detail, reason: "" });
+        let text = error
+            .as_ref()
+            .map_or_else(Message::default, |error| msg!(route_failing, route, error));
+        let detail = if error.is_some() {
+            text.clone()
+        } else {
+            msg!(route_recovered)
+        };
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "notify",
+            target: route.as_str(),
+            detail,
+            reason: "",
+        });
         self.set_internal_alarm(&alarm, error.is_some(), FAILED_PRIORITY, text, effects);
     }
 }

@@ -1,4 +1,5 @@
-//! The outbox: pending notifications with their retry times, notifications that were given up, and statistics for each route.
+//! The outbox: pending notifications with their retry times, notifications that were given up, and
+//! statistics for each route.
 
 use super::Notification;
 use crate::FeatureLevel;
@@ -9,16 +10,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of pending notifications. It covers a flood of 300 alarms on three routes. Each takes at most 1.5 KB (259 bytes for the
-/// alarm id, and two texts of 500 bytes), so a full outbox takes 1.5 MB.
+/// Maximum number of pending notifications. It covers a flood of 300 alarms on three routes. Each
+/// takes at most 1.5 KB (259 bytes for the alarm id, and two texts of 500 bytes), so a full outbox
+/// takes 1.5 MB.
 pub const OUTBOX_MAX: usize = 1_000;
-/// Number of failed attempts after which a route's alarm is raised. With the backoff below, they take half an hour. That is longer than a
-/// mail server takes to restart, and short enough for operators to learn of the failure in time.
+/// Number of failed attempts after which a route's alarm is raised. With the backoff below, they
+/// take half an hour. That is longer than a mail server takes to restart, and short enough for
+/// operators to learn of the failure in time.
 pub const ATTEMPTS_MAX: u32 = 10;
-/// Maximum number of stored notifications whose delivery was abandoned. It is as many as an operator would read after an overnight outage.
-/// They take at most 150 KB.
+/// Maximum number of stored notifications whose delivery was abandoned. It is as many as an
+/// operator would read after an overnight outage. They take at most 150 KB.
 pub const GIVEN_UP_MAX: usize = 100;
-/// Backoff after the first failed attempt. It doubles with each further one: 5, 10, 20, 40, 80, 160, 320 s.
+/// Backoff after the first failed attempt. It doubles with each further one: 5, 10, 20, 40, 80,
+/// 160, 320 s.
 const BACKOFF_MIN: Duration = Duration::from_secs(5);
 /// Maximum backoff. It caps the values of 640 s and more.
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
@@ -47,18 +51,26 @@ pub struct PendingNotification {
     pub attempts: u32,
     /// When the next attempt is due.
     pub next: Timestamp,
-    /// Why the last attempt failed, or why the delivery was given up; empty before the first failure.
+    /// Why the last attempt failed, or why the delivery was given up; empty before the first
+    /// failure.
     pub error: Message,
     /// Whether the webhook has received the notification, so that only the mail is pending.
     pub posted: bool,
 }
 
 impl PendingNotification {
-    /// Returns the idempotency key, by which a recipient detects duplicates. It is the same for every attempt on every node, and unique to
-    /// this notification. It includes the log index, because an occurrence may be announced more than once.
+    /// Returns the idempotency key, by which a recipient detects duplicates. It is the same for
+    /// every attempt on every node, and unique to this notification. It includes the log index,
+    /// because an occurrence may be announced more than once.
     #[must_use]
     pub fn key(&self) -> String {
-        Self::key_of(&self.alarm, self.occurrence, &self.transition, &self.route, self.log_index)
+        Self::key_of(
+            &self.alarm,
+            self.occurrence,
+            &self.transition,
+            &self.route,
+            self.log_index,
+        )
     }
 
     /// Returns whether the notification is about the failure of its own route.
@@ -67,15 +79,25 @@ impl PendingNotification {
         self.alarm == AlarmId::notify_failed(&self.route)
     }
 
-    /// Returns whether this is an earlier notification about the same alarm on the same route. Tests are independent of each other.
+    /// Returns whether this is an earlier notification about the same alarm on the same route.
+    /// Tests are independent of each other.
     #[must_use]
     pub fn precedes(&self, later: &Self) -> bool {
-        self.number < later.number && self.route == later.route && self.alarm == later.alarm && self.transition != super::TEST_TRANSITION
+        self.number < later.number
+            && self.route == later.route
+            && self.alarm == later.alarm
+            && self.transition != super::TEST_TRANSITION
     }
 
     /// Builds the idempotency key from its parts.
     #[must_use]
-    pub fn key_of(alarm: &AlarmId, occurrence: u64, transition: &str, route: &Name, log_index: LogIndex) -> String {
+    pub fn key_of(
+        alarm: &AlarmId,
+        occurrence: u64,
+        transition: &str,
+        route: &Name,
+        log_index: LogIndex,
+    ) -> String {
         format!("{alarm}#{occurrence}#{transition}#{route}#{log_index}")
     }
 }
@@ -126,7 +148,8 @@ impl Outbox {
         self.pending.clear();
     }
 
-    /// Builds the outbox from the parts of a dump. If a list exceeds its limit, the newest notifications are kept.
+    /// Builds the outbox from the parts of a dump. If a list exceeds its limit, the newest
+    /// notifications are kept.
     #[must_use]
     pub fn restore(
         pending: Vec<PendingNotification>,
@@ -134,14 +157,23 @@ impl Outbox {
         given_up: Vec<PendingNotification>,
         routes: BTreeMap<Name, RouteStats>,
     ) -> Self {
-        let mut pending: BTreeMap<_, _> = pending.into_iter().map(|pending| (pending.number, Arc::new(pending))).collect();
+        let mut pending: BTreeMap<_, _> = pending
+            .into_iter()
+            .map(|pending| (pending.number, Arc::new(pending)))
+            .collect();
         while pending.len() > OUTBOX_MAX {
             pending.pop_first();
         }
         let last = pending.keys().next_back().copied().unwrap_or(0).max(last);
         let excess = given_up.len().saturating_sub(GIVEN_UP_MAX);
         let given_up = given_up.into_iter().skip(excess).map(Arc::new).collect();
-        Self { pending, last, given_up, routes, dirty_routes: BTreeSet::new() }
+        Self {
+            pending,
+            last,
+            given_up,
+            routes,
+            dirty_routes: BTreeSet::new(),
+        }
     }
 
     /// Returns the pending notifications by number.
@@ -168,14 +200,26 @@ impl Outbox {
         &self.routes
     }
 
-    /// Queues a notification for a route. If the outbox is full, the oldest notification is given up.
-    pub(super) fn push(&mut self, route: &Name, notification: &Notification, log_index: LogIndex, now: Timestamp, level: FeatureLevel) {
+    /// Queues a notification for a route. If the outbox is full, the oldest notification is given
+    /// up.
+    pub(super) fn push(
+        &mut self,
+        route: &Name,
+        notification: &Notification,
+        log_index: LogIndex,
+        now: Timestamp,
+        level: FeatureLevel,
+    ) {
         if self.pending.len() >= OUTBOX_MAX
             && let Some((_, oldest)) = self.pending.pop_first()
         {
-            self.give_up(&oldest, stored(msg!(outbox_full, OUTBOX_MAX), level, DETAIL_LEN_MAX));
+            self.give_up(
+                &oldest,
+                stored(msg!(outbox_full, OUTBOX_MAX), level, DETAIL_LEN_MAX),
+            );
         }
-        // The number saturates after 2^64 notifications, which takes half a million years at one per microsecond.
+        // The number saturates after 2^64 notifications, which takes half a million years at one
+        // per microsecond.
         self.last = self.last.saturating_add(1);
         let pending = PendingNotification {
             number: self.last,
@@ -199,31 +243,56 @@ impl Outbox {
 
     /// Makes the predecessor of the newest notification due, so that the two can arrive in order.
     pub(super) fn retry_predecessor(&mut self, now: Timestamp) {
-        let Some(newest) = self.pending.get(&self.last).cloned() else { return };
-        if let Some(earlier) = self.pending.values_mut().rfind(|earlier| earlier.precedes(&newest)) {
+        let Some(newest) = self.pending.get(&self.last).cloned() else {
+            return;
+        };
+        if let Some(earlier) = self
+            .pending
+            .values_mut()
+            .rfind(|earlier| earlier.precedes(&newest))
+        {
             Arc::make_mut(earlier).next = now;
         }
     }
 
     /// Removes a notification that was delivered.
     pub(super) fn mark_sent(&mut self, number: u64, now: Timestamp) {
-        let Some(pending) = self.pending.remove(&number) else { return };
+        let Some(pending) = self.pending.remove(&number) else {
+            return;
+        };
         let stats = self.routes.entry(pending.route.clone()).or_default();
-        (stats.sent, stats.last_sent_at, stats.failing) = (stats.sent.saturating_add(1), Some(now), None);
+        (stats.sent, stats.last_sent_at, stats.failing) =
+            (stats.sent.saturating_add(1), Some(now), None);
         self.dirty_routes.insert(pending.route.clone());
     }
 
-    /// Like [`Self::mark_sent`], but the route keeps failing while a notification with the alarm's cause is pending. Otherwise one message
-    /// that the server always refuses would raise the alarm again at each retry. Such notifications become due at once.
+    /// Like [`Self::mark_sent`], but the route keeps failing while a notification with the alarm's
+    /// cause is pending. Otherwise one message that the server always refuses would raise the alarm
+    /// again at each retry. Such notifications become due at once.
     pub(super) fn mark_sent_and_recover(&mut self, number: u64, now: Timestamp) {
-        let Some(route) = self.pending.get(&number).map(|pending| pending.route.clone()) else { return };
-        let cause = self.routes.get(&route).and_then(|stats| stats.failing.clone());
+        let Some(route) = self
+            .pending
+            .get(&number)
+            .map(|pending| pending.route.clone())
+        else {
+            return;
+        };
+        let cause = self
+            .routes
+            .get(&route)
+            .and_then(|stats| stats.failing.clone());
         self.mark_sent(number, now);
         let Some(cause) = cause else { return };
         // The route works, so a failed notification about its own failure is obsolete.
-        self.pending.retain(|_, pending| !(pending.route == route && pending.attempts > 0 && pending.is_about_own_route()));
+        self.pending.retain(|_, pending| {
+            !(pending.route == route && pending.attempts > 0 && pending.is_about_own_route())
+        });
         let mut is_failing = false;
-        for pending in self.pending.values_mut().filter(|pending| pending.route == route && pending.error == cause) {
+        for pending in self
+            .pending
+            .values_mut()
+            .filter(|pending| pending.route == route && pending.error == cause)
+        {
             Arc::make_mut(pending).next = now;
             is_failing = true;
         }
@@ -232,18 +301,39 @@ impl Outbox {
         }
     }
 
-    /// Schedules a retry after a failed attempt, or gives up after the last one. This is the rule below feature level 4.
+    /// Schedules a retry after a failed attempt, or gives up after the last one. This is the rule
+    /// below feature level 4.
     pub(super) fn mark_failed(&mut self, number: u64, attempt: u32, error: &str, now: Timestamp) {
-        if let Some(last) = self.reschedule(number, attempt, error, now).filter(|_| attempt >= ATTEMPTS_MAX) {
-            self.give_up(&last, stored(msg!(failed_at_attempt, error, attempt, ATTEMPTS_MAX), FeatureLevel::Three, DETAIL_LEN_MAX));
+        if let Some(last) = self
+            .reschedule(number, attempt, error, now)
+            .filter(|_| attempt >= ATTEMPTS_MAX)
+        {
+            self.give_up(
+                &last,
+                stored(
+                    msg!(failed_at_attempt, error, attempt, ATTEMPTS_MAX),
+                    FeatureLevel::Three,
+                    DETAIL_LEN_MAX,
+                ),
+            );
         }
     }
 
-    /// Schedules a retry after a failed attempt. Returns the notification, or `None` if the report is outdated.
-    pub(super) fn reschedule(&mut self, number: u64, attempt: u32, error: &str, now: Timestamp) -> Option<Arc<PendingNotification>> {
-        let is_next_attempt = |pending: &&mut Arc<PendingNotification>| pending.attempts.saturating_add(1) == attempt;
+    /// Schedules a retry after a failed attempt. Returns the notification, or `None` if the report
+    /// is outdated.
+    pub(super) fn reschedule(
+        &mut self,
+        number: u64,
+        attempt: u32,
+        error: &str,
+        now: Timestamp,
+    ) -> Option<Arc<PendingNotification>> {
+        let is_next_attempt =
+            |pending: &&mut Arc<PendingNotification>| pending.attempts.saturating_add(1) == attempt;
         let pending = self.pending.get_mut(&number).filter(is_next_attempt)?;
-        let backoff = BACKOFF_MIN.saturating_mul(1 << attempt.saturating_sub(1).min(31)).min(BACKOFF_MAX);
+        let backoff = BACKOFF_MIN
+            .saturating_mul(1 << attempt.saturating_sub(1).min(31))
+            .min(BACKOFF_MAX);
         let rescheduled = PendingNotification {
             attempts: attempt,
             next: now.saturating_add(backoff),
@@ -263,18 +353,23 @@ impl Outbox {
     /// Records that the webhook has received a notification.
     pub(super) fn mark_posted(&mut self, number: u64) {
         if let Some(pending) = self.pending.get_mut(&number) {
-            *pending = Arc::new(PendingNotification { posted: true, ..PendingNotification::clone(pending) });
+            *pending = Arc::new(PendingNotification {
+                posted: true,
+                ..PendingNotification::clone(pending)
+            });
         }
     }
 
     /// Records which recipients of a route the mail server rejects; none if `error` is empty.
     pub(super) fn set_refused_recipients(&mut self, route: &Name, error: String) {
-        self.routes.entry(route.clone()).or_default().refused = Some(error).filter(|error| !error.is_empty());
+        self.routes.entry(route.clone()).or_default().refused =
+            Some(error).filter(|error| !error.is_empty());
     }
 
     /// Records the webhook's response to a test; none if `text` is empty.
     pub(super) fn set_test_response(&mut self, route: &Name, text: String) {
-        self.routes.entry(route.clone()).or_default().test_response = Some(text).filter(|text| !text.is_empty());
+        self.routes.entry(route.clone()).or_default().test_response =
+            Some(text).filter(|text| !text.is_empty());
     }
 
     pub(super) fn give_up(&mut self, pending: &PendingNotification, error: Message) {
@@ -287,7 +382,10 @@ impl Outbox {
         self.pending.remove(&pending.number);
         let stats = self.routes.entry(pending.route.clone()).or_default();
         stats.given_up = stats.given_up.saturating_add(1);
-        self.given_up.push_back(Arc::new(PendingNotification { error, ..pending.clone() }));
+        self.given_up.push_back(Arc::new(PendingNotification {
+            error,
+            ..pending.clone()
+        }));
         if self.given_up.len() > GIVEN_UP_MAX {
             self.given_up.pop_front();
         }
@@ -302,7 +400,8 @@ impl Outbox {
     pub(super) fn retain_routes(&mut self, keep: impl Fn(&Name) -> bool) {
         self.pending.retain(|_, pending| keep(&pending.route));
         self.given_up.retain(|pending| keep(&pending.route));
-        self.dirty_routes.extend(self.routes.keys().filter(|route| !keep(route)).cloned());
+        self.dirty_routes
+            .extend(self.routes.keys().filter(|route| !keep(route)).cloned());
         self.routes.retain(|route, _| keep(route));
     }
 }

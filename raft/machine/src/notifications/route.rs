@@ -4,16 +4,23 @@ use super::Notification;
 use labkeeper_model::Timestamp;
 use labkeeper_model::site::RouteSpec;
 
-/// Returns whether a route's filters match this notification at this time. A notification without a segment matches only routes that have
-/// no segment filter.
+/// Returns whether a route's filters match this notification at this time. A notification without a
+/// segment matches only routes that have no segment filter.
 pub(super) fn accepts(route: &RouteSpec, notification: &Notification, now: Timestamp) -> bool {
     let priority_matches = notification.priority <= route.min_priority;
-    let segment_matches =
-        route.segments.is_empty() || notification.segment.as_ref().is_some_and(|segment| route.segments.contains(segment));
+    let segment_matches = route.segments.is_empty()
+        || notification
+            .segment
+            .as_ref()
+            .is_some_and(|segment| route.segments.contains(segment));
     let in_hours = route.hours.is_none_or(|(from, until)| {
         let minute = minute_of_day(now);
         // If `from` is after `until`, the hours span midnight.
-        if from <= until { (from..until).contains(&minute) } else { minute >= from || minute < until }
+        if from <= until {
+            (from..until).contains(&minute)
+        } else {
+            minute >= from || minute < until
+        }
     });
     priority_matches && segment_matches && in_hours
 }
@@ -54,28 +61,48 @@ mod tests {
 
     #[test]
     fn route_filters_by_minimum_priority() {
-        let route = RouteSpec { min_priority: Priority::High, ..RouteSpec::default() };
-        let accepted: Vec<bool> = [Priority::Critical, Priority::High, Priority::Medium, Priority::Low]
-            .map(|priority| accepts(&route, &notification(priority, None), at(0, 0)))
-            .to_vec();
+        let route = RouteSpec {
+            min_priority: Priority::High,
+            ..RouteSpec::default()
+        };
+        let accepted: Vec<bool> = [
+            Priority::Critical,
+            Priority::High,
+            Priority::Medium,
+            Priority::Low,
+        ]
+        .map(|priority| accepts(&route, &notification(priority, None), at(0, 0)))
+        .to_vec();
         assert_eq!(accepted, [true, true, false, false]);
     }
 
     #[test]
     fn route_filters_by_segment() {
-        let route = RouteSpec { segments: vec![name("cryo")], min_priority: Priority::Low, ..RouteSpec::default() };
-        let accepted = [Some("cryo"), Some("hall"), None].map(|segment| accepts(&route, &notification(Priority::High, segment), at(0, 0)));
+        let route = RouteSpec {
+            segments: vec![name("cryo")],
+            min_priority: Priority::Low,
+            ..RouteSpec::default()
+        };
+        let accepted = [Some("cryo"), Some("hall"), None]
+            .map(|segment| accepts(&route, &notification(Priority::High, segment), at(0, 0)));
         assert_eq!(accepted, [true, false, false]);
     }
 
     #[test]
     fn route_hours_are_exact_to_the_minute_and_may_span_midnight() {
         let accepted = |hours, now| {
-            let route = RouteSpec { hours: Some(hours), min_priority: Priority::Low, ..RouteSpec::default() };
+            let route = RouteSpec {
+                hours: Some(hours),
+                min_priority: Priority::Low,
+                ..RouteSpec::default()
+            };
             accepts(&route, &notification(Priority::High, None), now)
         };
         let day = (8 * 60, 17 * 60 + 30);
-        assert_eq!([at(7, 59), at(8, 0), at(17, 29), at(17, 30)].map(|now| accepted(day, now)), [false, true, true, false]);
+        assert_eq!(
+            [at(7, 59), at(8, 0), at(17, 29), at(17, 30)].map(|now| accepted(day, now)),
+            [false, true, true, false]
+        );
         let night = (22 * 60, 6 * 60);
         assert_eq!(
             [at(21, 59), at(22, 0), at(0, 0), at(5, 59), at(6, 0)].map(|now| accepted(night, now)),

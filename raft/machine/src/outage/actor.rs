@@ -1,4 +1,5 @@
-//! Suspends what an actor would do without a user after an outage: its timers, and the messages that were already in its mailbox.
+//! Suspends what an actor would do without a user after an outage: its timers, and the messages
+//! that were already in its mailbox.
 
 use super::Work;
 use crate::reply::Effect;
@@ -9,59 +10,121 @@ use std::sync::Arc;
 impl Machine {
     /// Returns whether a device is an actor with a running timer or a waiting message.
     pub(super) fn has_actor_work(&self, actor: &Name) -> bool {
-        let Some(device) = self.site.devices.get(actor).filter(|device| device.is_actor()) else { return false };
-        let is_waiting =
-            |record: &Arc<TagCommand>| record.tag.device() == actor.as_str() && record.deadline > self.time && self.is_in_mailbox(record);
-        !self.running_timers(actor).is_empty() || self.outstanding(device.segment.as_str()).any(is_waiting)
+        let Some(device) = self
+            .site
+            .devices
+            .get(actor)
+            .filter(|device| device.is_actor())
+        else {
+            return false;
+        };
+        let is_waiting = |record: &Arc<TagCommand>| {
+            record.tag.device() == actor.as_str()
+                && record.deadline > self.time
+                && self.is_in_mailbox(record)
+        };
+        !self.running_timers(actor).is_empty()
+            || self.outstanding(device.segment.as_str()).any(is_waiting)
     }
 
     /// Returns the tags `NAME_due` of an actor's running timers.
     #[must_use]
     pub fn running_timers(&self, actor: &Name) -> Vec<TagPath> {
-        let is_running = |tag: &TagPath| self.setpoints.get(tag).and_then(|due| due.value.as_f64()).is_some_and(|due| due > 0.0);
-        self.actions_of(actor).iter().filter_map(|action| self.due_tag(action)).filter(is_running).collect()
+        let is_running = |tag: &TagPath| {
+            self.setpoints
+                .get(tag)
+                .and_then(|due| due.value.as_f64())
+                .is_some_and(|due| due > 0.0)
+        };
+        self.actions_of(actor)
+            .iter()
+            .filter_map(|action| self.due_tag(action))
+            .filter(is_running)
+            .collect()
     }
 
     pub(super) fn actions_of(&self, actor: &Name) -> Vec<TagPath> {
-        let Some(device) = self.site.devices.get(actor) else { return Vec::new() };
+        let Some(device) = self.site.devices.get(actor) else {
+            return Vec::new();
+        };
         let actions = device.tags.iter().filter(|(_, spec)| spec.action.is_some());
-        actions.map(|(name, _)| TagPath::new(&device.segment, actor, name)).collect()
+        actions
+            .map(|(name, _)| TagPath::new(&device.segment, actor, name))
+            .collect()
     }
 
     /// Returns the tag with the due time, if an action is a timer.
     fn due_tag(&self, action: &TagPath) -> Option<TagPath> {
-        TagPath::parse(&format!("{action}_due")).ok().filter(|due| self.site.tag(due).is_some())
+        TagPath::parse(&format!("{action}_due"))
+            .ok()
+            .filter(|due| self.site.tag(due).is_some())
     }
 
     fn is_in_mailbox(&self, record: &TagCommand) -> bool {
-        record.kind == CommandKind::Action && record.state() == CommandState::Committed && !self.is_stop(record)
+        record.kind == CommandKind::Action
+            && record.state() == CommandState::Committed
+            && !self.is_stop(record)
     }
 
-    /// Returns whether a message waits for its suspended actor. An expiry has the value false, and a user's call of a timer has true.
+    /// Returns whether a message waits for its suspended actor. An expiry has the value false, and
+    /// a user's call of a timer has true.
     pub(super) fn is_suspended_message(&self, record: &TagCommand) -> bool {
         if self.outages.work.is_empty() || !self.is_in_mailbox(record) {
             return false;
         }
-        let outage = Name::new(record.tag.device()).ok().and_then(|actor| self.suspension(&Work::Actor(actor)));
-        let is_earlier_timer = || self.due_tag(&record.tag).is_some_and(|due| !self.was_set_since_takeover(&due));
-        outage.is_some_and(|outage| record.log_index < outage.index || (record.accepted == Some(Value::Bool(false)) && is_earlier_timer()))
+        let outage = Name::new(record.tag.device())
+            .ok()
+            .and_then(|actor| self.suspension(&Work::Actor(actor)));
+        let is_earlier_timer = || {
+            self.due_tag(&record.tag)
+                .is_some_and(|due| !self.was_set_since_takeover(&due))
+        };
+        outage.is_some_and(|outage| {
+            record.log_index < outage.index
+                || (record.accepted == Some(Value::Bool(false)) && is_earlier_timer())
+        })
     }
 
-    /// A timer that a new message has started does not wait. It may have to switch off what that message has switched on.
+    /// A timer that a new message has started does not wait. It may have to switch off what that
+    /// message has switched on.
     fn was_set_since_takeover(&self, due: &TagPath) -> bool {
         let time = self.setpoints.get(due).and_then(|setpoint| setpoint.time);
-        time.zip(self.takeovers_of(due.segment()).next()).is_some_and(|(time, takeover)| time > takeover.assigned)
+        time.zip(self.takeovers_of(due.segment()).next())
+            .is_some_and(|(time, takeover)| time > takeover.assigned)
     }
 
     /// Cancels the timers and the suspended messages of an actor.
-    pub(super) fn end_actor_work(&mut self, actor: &Name, origin: &RequestOrigin, effects: &mut Vec<Effect>) {
-        let messages = self.commands.all_outstanding().filter(|record| record.tag.device() == actor.as_str());
-        for id in messages.filter(|record| self.is_suspended_message(record)).map(|record| record.id).collect::<Vec<CommandId>>() {
-            self.end_command(&id, CommandState::Cancelled, (ErrorCode::Cancelled, msg!(ended_after_outage, origin.actor)), effects);
+    pub(super) fn end_actor_work(
+        &mut self,
+        actor: &Name,
+        origin: &RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) {
+        let messages = self
+            .commands
+            .all_outstanding()
+            .filter(|record| record.tag.device() == actor.as_str());
+        for id in messages
+            .filter(|record| self.is_suspended_message(record))
+            .map(|record| record.id)
+            .collect::<Vec<CommandId>>()
+        {
+            self.end_command(
+                &id,
+                CommandState::Cancelled,
+                (ErrorCode::Cancelled, msg!(ended_after_outage, origin.actor)),
+                effects,
+            );
         }
         for tag in self.running_timers(actor) {
-            self.adopt_reading(&tag, Value::F64(0.0), (&origin.actor, &origin.reason), effects);
-            // The process has the old value until its next action, so the setpoint does not count as verified.
+            self.adopt_reading(
+                &tag,
+                Value::F64(0.0),
+                (&origin.actor, &origin.reason),
+                effects,
+            );
+            // The process has the old value until its next action, so the setpoint does not count
+            // as verified.
             if let Some(setpoint) = self.setpoints.get_mut(&tag) {
                 Arc::make_mut(setpoint).state = CommandState::Written;
             }

@@ -1,5 +1,6 @@
-//! Decides which commands wait while a device has a communication fault. The device may have lost its setpoints. It may also be
-//! restarting, and would get a retry before the end of its fault is committed.
+//! Decides which commands wait while a device has a communication fault. The device may have lost
+//! its setpoints. It may also be restarting, and would get a retry before the end of its fault is
+//! committed.
 
 use super::Work;
 use crate::{CommandKind, Machine, TagCommand};
@@ -11,73 +12,128 @@ const CLEANUP_KEY: &str = "\"cleanup\":";
 impl Machine {
     /// Returns whether the sender of a command relies on other values of a faulty device.
     pub(super) fn awaits_end_of_fault(&self, record: &TagCommand) -> bool {
-        !self.site.resume_unattended && (self.is_setpoint_for_faulty_device(record) || self.has_program_lost_a_device(record))
+        !self.site.resume_unattended
+            && (self.is_setpoint_for_faulty_device(record)
+                || self.has_program_lost_a_device(record))
     }
 
-    /// A device with an `alive` tag is exempt here, because it may need several writes in order to start.
+    /// A device with an `alive` tag is exempt here, because it may need several writes in order to
+    /// start.
     fn is_setpoint_for_faulty_device(&self, record: &TagCommand) -> bool {
-        let has_senders = !self.outages.programs.is_empty() || self.restores.iter().any(|restore| restore.ended.is_none());
+        let has_senders = !self.outages.programs.is_empty()
+            || self.restores.iter().any(|restore| restore.ended.is_none());
         let is_faulty = has_senders
             && record.kind == CommandKind::Setpoint
             && self.has_comm_fault(&record.tag)
-            && self.site.tag(&record.tag).is_some_and(|(device, _)| device.alive.is_none());
+            && self
+                .site
+                .tag(&record.tag)
+                .is_some_and(|(device, _)| device.alive.is_none());
         let is_sibling = |tag: &TagPath| tag.device() == record.tag.device() && *tag != record.tag;
-        is_faulty && self.work_using(is_sibling).iter().any(|work| self.commands_of(work).get(&record.tag) == Some(&record.id))
+        is_faulty
+            && self
+                .work_using(is_sibling)
+                .iter()
+                .any(|work| self.commands_of(work).get(&record.tag) == Some(&record.id))
     }
 
     /// A program can always switch its other devices off, with safe values or with its cleanup.
     fn has_program_lost_a_device(&self, record: &TagCommand) -> bool {
-        let sender = self.outages.programs.iter().find(|(_, sent)| sent.commands.get(&record.tag) == Some(&record.id));
-        let Some((program, sent)) = sender else { return false };
-        let is_lost = |tag: &TagPath| *tag != record.tag && self.has_comm_fault(tag) && self.must_keep_setpoint(tag);
-        !self.sets_safe_value(record) && sent.commands.keys().any(is_lost) && !self.is_cleanup(program, record)
+        let sender = self
+            .outages
+            .programs
+            .iter()
+            .find(|(_, sent)| sent.commands.get(&record.tag) == Some(&record.id));
+        let Some((program, sent)) = sender else {
+            return false;
+        };
+        let is_lost = |tag: &TagPath| {
+            *tag != record.tag && self.has_comm_fault(tag) && self.must_keep_setpoint(tag)
+        };
+        !self.sets_safe_value(record)
+            && sent.commands.keys().any(is_lost)
+            && !self.is_cleanup(program, record)
     }
 
-    /// Returns whether a command of a `finally` block has waited for its device, which has now returned. A healthy device would have taken
-    /// it during the fault, and it would expire if it also waited for the check. A ramp waits again after its first step.
+    /// Returns whether a command of a `finally` block has waited for its device, which has now
+    /// returned. A healthy device would have taken it during the fault, and it would expire if it
+    /// also waited for the check. A ramp waits again after its first step.
     pub(super) fn is_delayed_cleanup(&self, record: &TagCommand) -> bool {
-        let Some(work @ Work::Program(program)) = self.suspended_sender(record) else { return false };
-        let Some((fault, (_, committed))) = self.comm_fault_of(&record.tag).zip(record.steps.first()) else { return false };
-        let has_returned = fault.occurrence > 0 && !fault.condition.is_active() && fault.since.max(fault.last_report_at) >= *committed;
+        let Some(work @ Work::Program(program)) = self.suspended_sender(record) else {
+            return false;
+        };
+        let Some((fault, (_, committed))) =
+            self.comm_fault_of(&record.tag).zip(record.steps.first())
+        else {
+            return false;
+        };
+        let has_returned = fault.occurrence > 0
+            && !fault.condition.is_active()
+            && fault.since.max(fault.last_report_at) >= *committed;
         let is_recent = self.time.saturating_since(*committed) <= self.site.resume_within
-            && self.suspension(work).is_some_and(|outage| !outage.follows_restart);
-        let is_ramping = record.state() != CommandState::Committed && self.active_ramp(&record.tag).is_some();
+            && self
+                .suspension(work)
+                .is_some_and(|outage| !outage.follows_restart);
+        let is_ramping =
+            record.state() != CommandState::Committed && self.active_ramp(&record.tag).is_some();
         has_returned && is_recent && !is_ramping && self.is_in_finally_block(program, record)
     }
 
-    /// Returns the tags of a device whose values work needs. A faulty device has none, because the end of its fault starts a check.
+    /// Returns the tags of a device whose values work needs. A faulty device has none, because the
+    /// end of its fault starts a check.
     #[must_use]
     pub fn tags_needed_on(&self, work: &Work, device: &Name) -> Vec<TagPath> {
-        let written = self.commands_of(work).into_keys().filter(|tag| self.must_keep_setpoint(tag));
+        let written = self
+            .commands_of(work)
+            .into_keys()
+            .filter(|tag| self.must_keep_setpoint(tag));
         let tags = written.chain(self.equal_rows_of(work).iter().map(|row| row.tag.clone()));
-        tags.filter(|tag| tag.device() == device.as_str() && !self.has_comm_fault(tag)).collect()
+        tags.filter(|tag| tag.device() == device.as_str() && !self.has_comm_fault(tag))
+            .collect()
     }
 
     pub(super) fn sets_safe_value(&self, record: &TagCommand) -> bool {
-        self.site.tag(&record.tag).zip(record.accepted.as_ref()).is_some_and(|((_, spec), value)| spec.is_safe(value))
+        self.site
+            .tag(&record.tag)
+            .zip(record.accepted.as_ref())
+            .is_some_and(|((_, spec), value)| spec.is_safe(value))
     }
 
     fn has_comm_fault(&self, tag: &TagPath) -> bool {
-        self.comm_fault_of(tag).is_some_and(|fault| fault.condition.is_active())
+        self.comm_fault_of(tag)
+            .is_some_and(|fault| fault.condition.is_active())
     }
 
     /// A device whose outputs are safe may be switched off on purpose.
     fn must_keep_setpoint(&self, tag: &TagPath) -> bool {
-        let Some(((_, spec), setpoint)) = self.site.tag(tag).zip(self.setpoints.get(tag)) else { return false };
-        spec.setpoint_alarm && setpoint.state == CommandState::Verified && !spec.is_safe(&setpoint.value)
+        let Some(((_, spec), setpoint)) = self.site.tag(tag).zip(self.setpoints.get(tag)) else {
+            return false;
+        };
+        spec.setpoint_alarm
+            && setpoint.state == CommandState::Verified
+            && !spec.is_safe(&setpoint.value)
     }
 
-    /// Returns whether a command follows a stop of its program, or the start of its current cleanup. An earlier ramp keeps waiting.
+    /// Returns whether a command follows a stop of its program, or the start of its current
+    /// cleanup. An earlier ramp keeps waiting.
     pub(super) fn is_cleanup(&self, program: &Name, record: &TagCommand) -> bool {
-        let running = self.running_tag(program).and_then(|tag| self.setpoints.get(&tag));
-        let stop =
-            running.filter(|setpoint| setpoint.value == Value::Bool(false)).and_then(|setpoint| self.commands.get(&setpoint.command_id));
-        stop.is_some_and(|stop| stop.log_index < record.log_index) || self.is_in_finally_block(program, record)
+        let running = self
+            .running_tag(program)
+            .and_then(|tag| self.setpoints.get(&tag));
+        let stop = running
+            .filter(|setpoint| setpoint.value == Value::Bool(false))
+            .and_then(|setpoint| self.commands.get(&setpoint.command_id));
+        stop.is_some_and(|stop| stop.log_index < record.log_index)
+            || self.is_in_finally_block(program, record)
     }
 
     fn is_in_finally_block(&self, program: &Name, record: &TagCommand) -> bool {
-        let Some((run, (_, committed))) = self.runs.get(program).zip(record.steps.first()) else { return false };
+        let Some((run, (_, committed))) = self.runs.get(program).zip(record.steps.first()) else {
+            return false;
+        };
         let commands = run.steps.iter().rev().filter(|step| step.kind == "once");
-        commands.take_while(|step| step.replay.contains(CLEANUP_KEY)).any(|step| step.started <= *committed)
+        commands
+            .take_while(|step| step.replay.contains(CLEANUP_KEY))
+            .any(|step| step.started <= *committed)
     }
 }

@@ -1,5 +1,5 @@
-//! Decides whether ramps, preset restores, programs and the timers of actors continue after an outage (ADR 0062). All of this applies from
-//! feature level 4 on.
+//! Decides whether ramps, preset restores, programs and the timers of actors continue after an
+//! outage (ADR 0062). All of this applies from feature level 4 on.
 //!
 //! ```text
 //!             takeover, or           in time, and its setpoints hold
@@ -10,8 +10,9 @@
 //!                                └─► a user resumes or ends it
 //! ```
 //!
-//! Work that is being checked or is paused is *suspended*: none of its commands is written. Other commands and safe values are not
-//! affected. The state machine has no readings, so the leader reads the devices and reports the result.
+//! Work that is being checked or is paused is *suspended*: none of its commands is written. Other
+//! commands and safe values are not affected. The state machine has no readings, so the leader
+//! reads the devices and reports the result.
 
 mod actor;
 mod fault;
@@ -32,8 +33,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const ALARM: &str = "system/outage/site";
-/// How long a correction of the time can still pause an actor after a restart. It is four times as long as a node distrusts its clock.
-/// Other work needs no such limit, because it ends.
+/// How long a correction of the time can still pause an actor after a restart. It is four times as
+/// long as a node distrusts its clock. Other work needs no such limit, because it ends.
 const ACTOR_CORRECTED_WITHIN: Duration = Duration::from_secs(3_600);
 
 /// The outage part of the state.
@@ -48,15 +49,18 @@ pub struct Outages {
 /// The latest outage of one ramp, restore or run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outage {
-    /// The id of the ramp's command, the restore or the run. Later work of the same name does not inherit the record.
+    /// The id of the ramp's command, the restore or the run. Later work of the same name does not
+    /// inherit the record.
     pub id: String,
     /// When control was lost.
     pub since: Timestamp,
-    /// If a program is paused, its waits do not count from this time on. It moves with their deadlines when the time is corrected.
+    /// If a program is paused, its waits do not count from this time on. It moves with their
+    /// deadlines when the time is corrected.
     pub waits_stopped: Timestamp,
     /// The log entry that requested the check.
     pub index: LogIndex,
-    /// Whether an owner was started during an outage of this work. Its clock may not have counted the time without power.
+    /// Whether an owner was started during an outage of this work. Its clock may not have counted
+    /// the time without power.
     pub follows_restart: bool,
     pub state: OutageState,
 }
@@ -81,71 +85,117 @@ pub struct OutageCheck {
 }
 
 impl OutageCheck {
-    /// The `index` with which an owner asks for a check, because a device has restarted. With a `problem`, the work is paused at once. No
-    /// outage has this index.
+    /// The `index` with which an owner asks for a check, because a device has restarted. With a
+    /// `problem`, the work is paused at once. No outage has this index.
     pub const REQUEST: LogIndex = 0;
 }
 
 impl Machine {
     /// Returns the work that is being checked or is paused.
     pub fn suspended_work(&self) -> impl Iterator<Item = (&Work, &Outage)> {
-        self.outages.work.iter().filter(|(_, outage)| !matches!(outage.state, OutageState::Continued(_)))
+        self.outages
+            .work
+            .iter()
+            .filter(|(_, outage)| !matches!(outage.state, OutageState::Continued(_)))
     }
 
     /// Returns the outage for which work is suspended.
     #[must_use]
     pub fn suspension(&self, work: &Work) -> Option<&Outage> {
-        self.outages.work.get(work).filter(|outage| !matches!(outage.state, OutageState::Continued(_)))
+        self.outages
+            .work
+            .get(work)
+            .filter(|outage| !matches!(outage.state, OutageState::Continued(_)))
     }
 
     /// Returns whether work waits for a user.
     #[must_use]
     pub fn is_paused_by_outage(&self, work: &Work) -> bool {
-        self.outages.work.get(work).is_some_and(|outage| matches!(outage.state, OutageState::Paused(_)))
+        self.outages
+            .work
+            .get(work)
+            .is_some_and(|outage| matches!(outage.state, OutageState::Paused(_)))
     }
 
-    /// Returns whether a command must not be written now. A stop, an action that has started, and a ramp that a user has paused or stopped
-    /// follow their own rules. A safe value without a ramp never waits.
+    /// Returns whether a command must not be written now. A stop, an action that has started, and a
+    /// ramp that a user has paused or stopped follow their own rules. A safe value without a ramp
+    /// never waits.
     #[must_use]
     pub fn is_suspended(&self, record: &TagCommand) -> bool {
         if self.is_suspended_message(record) {
             return true;
         }
-        let is_ramp_suspended = !self.outages.work.is_empty() && self.suspension(&Work::Ramp(record.tag.clone())).is_some();
-        if (!is_ramp_suspended && !self.is_sender_waiting(record)) || self.is_delayed_cleanup(record) {
+        let is_ramp_suspended = !self.outages.work.is_empty()
+            && self.suspension(&Work::Ramp(record.tag.clone())).is_some();
+        if (!is_ramp_suspended && !self.is_sender_waiting(record))
+            || self.is_delayed_cleanup(record)
+        {
             return false;
         }
         if record.kind == CommandKind::Action {
             return record.state() == CommandState::Committed && !self.is_stop(record);
         }
         let is_safe = self.site.tag(&record.tag).is_some_and(|(_, spec)| {
-            spec.ramp_rate(record.ramp_per_s).is_none() && record.accepted.as_ref().is_some_and(|value| spec.is_safe(value))
+            spec.ramp_rate(record.ramp_per_s).is_none()
+                && record
+                    .accepted
+                    .as_ref()
+                    .is_some_and(|value| spec.is_safe(value))
         });
-        !is_safe && self.ramp_of(record).is_none_or(|ramp| ramp.state == RampState::Ramping)
+        !is_safe
+            && self
+                .ramp_of(record)
+                .is_none_or(|ramp| ramp.state == RampState::Ramping)
     }
 
-    /// Returns whether a command's work must wait. The owner also checks this when it retries an action that it has not sent yet.
+    /// Returns whether a command's work must wait. The owner also checks this when it retries an
+    /// action that it has not sent yet.
     #[must_use]
     pub fn is_sender_waiting(&self, record: &TagCommand) -> bool {
-        (self.suspended_sender(record).is_some() || self.awaits_end_of_fault(record)) && !self.is_delayed_cleanup(record)
+        (self.suspended_sender(record).is_some() || self.awaits_end_of_fault(record))
+            && !self.is_delayed_cleanup(record)
     }
 
     /// Suspends the work that uses the segment of the newest takeover.
     pub(crate) fn suspend_for_takeover(&mut self, effects: &mut Vec<Effect>) {
-        let Some(takeover) = self.takeovers.back().filter(|takeover| takeover.from.is_some()).cloned() else { return };
+        let Some(takeover) = self
+            .takeovers
+            .back()
+            .filter(|takeover| takeover.from.is_some())
+            .cloned()
+        else {
+            return;
+        };
         let since = takeover.last_controlled();
-        let follows_restart = self.sessions.get(&takeover.to).is_some_and(|session| session.opened >= takeover.began());
+        let follows_restart = self
+            .sessions
+            .get(&takeover.to)
+            .is_some_and(|session| session.opened >= takeover.began());
         for work in self.work_using(|tag| tag.segment() == takeover.segment) {
             self.suspend(work, since, follows_restart, effects);
         }
     }
 
-    /// Suspends a new run if its start was accepted before the latest takeover. The run then counts from that request.
+    /// Suspends a new run if its start was accepted before the latest takeover. The run then counts
+    /// from that request.
     pub(crate) fn suspend_late_start(&mut self, device: &Name, effects: &mut Vec<Effect>) {
-        let Some(tag) = self.running_tag(device) else { return };
-        let Some(requested) = self.setpoints.get(&tag).and_then(|setpoint| setpoint.time) else { return };
-        let Some(takeover) = self.takeovers_of(tag.segment()).next().filter(|takeover| takeover.assigned >= requested) else { return };
-        let follows_restart = self.sessions.get(&takeover.to).is_some_and(|session| session.opened >= requested);
+        let Some(tag) = self.running_tag(device) else {
+            return;
+        };
+        let Some(requested) = self.setpoints.get(&tag).and_then(|setpoint| setpoint.time) else {
+            return;
+        };
+        let Some(takeover) = self
+            .takeovers_of(tag.segment())
+            .next()
+            .filter(|takeover| takeover.assigned >= requested)
+        else {
+            return;
+        };
+        let follows_restart = self
+            .sessions
+            .get(&takeover.to)
+            .is_some_and(|session| session.opened >= requested);
         let work = Work::Program(device.clone());
         if self.work_using(|used| *used == tag).contains(&work)
             && let Some(run) = self.runs.get_mut(device)
@@ -155,17 +205,33 @@ impl Machine {
         }
     }
 
-    /// Handles the start or the end of a device's communication fault. Ramps and restores are suspended at both. A program is suspended
-    /// only at the end, so that it can still clean up. Until then, `fault` decides which of its commands wait.
-    pub(crate) fn suspend_for_fault(&mut self, alarm: &AlarmId, is_active: bool, since: Timestamp, effects: &mut Vec<Effect>) {
-        let Some((segment, device)) = alarm.as_str().strip_suffix("/comm-fault").and_then(|path| path.split_once('/')) else { return };
+    /// Handles the start or the end of a device's communication fault. Ramps and restores are
+    /// suspended at both. A program is suspended only at the end, so that it can still clean up.
+    /// Until then, `fault` decides which of its commands wait.
+    pub(crate) fn suspend_for_fault(
+        &mut self,
+        alarm: &AlarmId,
+        is_active: bool,
+        since: Timestamp,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some((segment, device)) = alarm
+            .as_str()
+            .strip_suffix("/comm-fault")
+            .and_then(|path| path.split_once('/'))
+        else {
+            return;
+        };
         for work in self.work_using(|tag| tag.segment() == segment && tag.device() == device) {
             let is_affected = match work {
                 Work::Ramp(_) => true,
                 Work::Program(_) => !is_active,
                 Work::Actor(_) => false,
                 // An earlier row may have switched on the device of a later one.
-                Work::Restore(_) => self.tags_to_check(&work).iter().any(|tag| tag.device() == device),
+                Work::Restore(_) => self
+                    .tags_to_check(&work)
+                    .iter()
+                    .any(|tag| tag.device() == device),
             };
             if is_affected {
                 self.suspend(work, since, false, effects);
@@ -179,24 +245,64 @@ impl Machine {
         if self.feature_level < FeatureLevel::Four || self.site.resume_unattended {
             return Vec::new();
         }
-        self.work_in_progress().into_iter().filter(|work| self.tags_used_by(work).iter().any(&is_affected)).collect()
+        self.work_in_progress()
+            .into_iter()
+            .filter(|work| self.tags_used_by(work).iter().any(&is_affected))
+            .collect()
     }
 
-    fn suspend(&mut self, work: Work, since: Timestamp, follows_restart: bool, effects: &mut Vec<Effect>) {
-        let Some((id, started)) = self.identify_work(&work).filter(|_| !self.is_paused_by_outage(&work)) else { return };
+    fn suspend(
+        &mut self,
+        work: Work,
+        since: Timestamp,
+        follows_restart: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some((id, started)) = self
+            .identify_work(&work)
+            .filter(|_| !self.is_paused_by_outage(&work))
+        else {
+            return;
+        };
         // An outage lasts until a check has passed, however often the owner changes.
-        let since = self.suspension(&work).map_or(since, |earlier| earlier.since.min(since)).max(started);
-        let follows_restart = follows_restart || self.outages.work.get(&work).is_some_and(|earlier| earlier.follows_restart);
-        let waits_stopped = self.suspension(&work).map_or(since, |earlier| earlier.waits_stopped);
-        self.outages
-            .work
-            .insert(work.clone(), Outage { id, since, waits_stopped, index: self.applied, follows_restart, state: OutageState::Checking });
+        let since = self
+            .suspension(&work)
+            .map_or(since, |earlier| earlier.since.min(since))
+            .max(started);
+        let follows_restart = follows_restart
+            || self
+                .outages
+                .work
+                .get(&work)
+                .is_some_and(|earlier| earlier.follows_restart);
+        let waits_stopped = self
+            .suspension(&work)
+            .map_or(since, |earlier| earlier.waits_stopped);
+        self.outages.work.insert(
+            work.clone(),
+            Outage {
+                id,
+                since,
+                waits_stopped,
+                index: self.applied,
+                follows_restart,
+                state: OutageState::Checking,
+            },
+        );
         self.pause_if_too_long(&work, self.time.saturating_since(since), effects);
     }
 
     /// Applies the result of a check, unless a newer outage or a user has made it obsolete.
-    pub(crate) fn report_outage_check(&mut self, check: OutageCheck, effects: &mut Vec<Effect>) -> Reply {
-        let OutageCheck { work, index, problem } = check;
+    pub(crate) fn report_outage_check(
+        &mut self,
+        check: OutageCheck,
+        effects: &mut Vec<Effect>,
+    ) -> Reply {
+        let OutageCheck {
+            work,
+            index,
+            problem,
+        } = check;
         if index == OutageCheck::REQUEST {
             if self.work_using(|_| true).contains(&work) {
                 self.suspend(work.clone(), self.time, false, effects);
@@ -206,8 +312,14 @@ impl Machine {
             }
             return Reply::Done;
         }
-        let current = self.outages.work.get_mut(&work).filter(|outage| outage.index == index && outage.state == OutageState::Checking);
-        let Some(outage) = current else { return Reply::Done };
+        let current = self
+            .outages
+            .work
+            .get_mut(&work)
+            .filter(|outage| outage.index == index && outage.state == OutageState::Checking);
+        let Some(outage) = current else {
+            return Reply::Done;
+        };
         let length = self.time.saturating_since(outage.since);
         outage.state = OutageState::Continued(length);
         if problem.is_empty() {
@@ -219,17 +331,27 @@ impl Machine {
         Reply::Done
     }
 
-    /// Handles a correction of the site time. After a restart, the time that a forward correction skips was spent without power.
-    pub(crate) fn correct_outages(&mut self, from: Timestamp, to: Timestamp, effects: &mut Vec<Effect>) {
+    /// Handles a correction of the site time. After a restart, the time that a forward correction
+    /// skips was spent without power.
+    pub(crate) fn correct_outages(
+        &mut self,
+        from: Timestamp,
+        to: Timestamp,
+        effects: &mut Vec<Effect>,
+    ) {
         if to > from {
-            // The correction moves the last renewals, which would hide the skipped time from a takeover that is still to come.
+            // The correction moves the last renewals, which would hide the skipped time from a
+            // takeover that is still to come.
             for work in self.work_using(|tag| !self.has_lease_at(tag.segment(), from)) {
                 self.suspend(work, from, true, effects);
             }
         }
         let mut lengths = Vec::new();
         for (work, outage) in &mut self.outages.work {
-            outage.waits_stopped.0 = outage.waits_stopped.0.saturating_add(to.0.saturating_sub(from.0));
+            outage.waits_stopped.0 = outage
+                .waits_stopped
+                .0
+                .saturating_add(to.0.saturating_sub(from.0));
             if to < from || !outage.follows_restart {
                 outage.since.0 = outage.since.0.saturating_add(to.0.saturating_sub(from.0));
             } else if let OutageState::Continued(length) = &mut outage.state {
@@ -246,12 +368,18 @@ impl Machine {
     }
 
     fn comm_fault_of(&self, tag: &TagPath) -> Option<&Alarm> {
-        let id = AlarmId::comm_fault(&Name::new(tag.segment()).ok()?, &Name::new(tag.device()).ok()?);
+        let id = AlarmId::comm_fault(
+            &Name::new(tag.segment()).ok()?,
+            &Name::new(tag.device()).ok()?,
+        );
         self.alarms.records().get(&id).map(|alarm| &**alarm)
     }
 
     fn has_lease_at(&self, segment: &str, time: Timestamp) -> bool {
-        let session = self.stored_ownership(segment).owner.and_then(|owner| self.sessions.get(&owner));
+        let session = self
+            .stored_ownership(segment)
+            .owner
+            .and_then(|owner| self.sessions.get(&owner));
         session.is_some_and(|session| time <= session.renewed.saturating_add(session.terms.lease))
     }
 
@@ -262,60 +390,118 @@ impl Machine {
         }
     }
 
-    /// Pauses work. Its ramps get their own records, so that they stay paused if the restore fails or the run ends.
+    /// Pauses work. Its ramps get their own records, so that they stay paused if the restore fails
+    /// or the run ends.
     fn pause_work(&mut self, work: &Work, cause: Message, effects: &mut Vec<Effect>) {
         let cause = self.stored(cause, MESSAGE_LEN_MAX);
-        let Some(outage) = self.outages.work.get(work).filter(|_| !self.is_paused_by_outage(work)) else { return };
-        let paused = Outage { state: OutageState::Paused(cause.clone()), ..outage.clone() };
+        let Some(outage) = self
+            .outages
+            .work
+            .get(work)
+            .filter(|_| !self.is_paused_by_outage(work))
+        else {
+            return;
+        };
+        let paused = Outage {
+            state: OutageState::Paused(cause.clone()),
+            ..outage.clone()
+        };
         for record in self.unwritten_commands_of(work) {
             let ramp = Work::Ramp(record.tag.clone());
             if let Some((id, _)) = self.identify_work(&ramp) {
-                self.outages.work.insert(ramp, Outage { id, ..paused.clone() });
-                effects.push(Effect::TagChanged { tag: record.tag.clone() });
+                self.outages.work.insert(
+                    ramp,
+                    Outage {
+                        id,
+                        ..paused.clone()
+                    },
+                );
+                effects.push(Effect::TagChanged {
+                    tag: record.tag.clone(),
+                });
             }
         }
         self.outages.work.insert(work.clone(), paused);
         let detail = msg!(paused_because, cause);
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "outage", target: &work.audit_target(), detail, reason: "" });
-        // An earlier acknowledgement does not cover this work, so the alarm gets a new occurrence at the end of the entry.
-        if AlarmId::parse(ALARM).and_then(|id| self.alarms.records().get(&id)).is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. })) {
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "outage",
+            target: &work.audit_target(),
+            detail,
+            reason: "",
+        });
+        // An earlier acknowledgement does not cover this work, so the alarm gets a new occurrence
+        // at the end of the entry.
+        if AlarmId::parse(ALARM)
+            .and_then(|id| self.alarms.records().get(&id))
+            .is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. }))
+        {
             self.set_outage_alarm(false, effects);
         }
     }
 
-    /// Drops the records of work that has ended, and updates the alarm. It runs after every command.
+    /// Drops the records of work that has ended, and updates the alarm. It runs after every
+    /// command.
     pub(crate) fn update_outages(&mut self, effects: &mut Vec<Effect>) {
         self.update_outage_hold_alarm(effects);
         let runs = &self.runs;
-        self.outages.programs.retain(|device, sent| runs.get(device).is_some_and(|run| run.id == sent.run && run.end.is_none()));
+        self.outages.programs.retain(|device, sent| {
+            runs.get(device)
+                .is_some_and(|run| run.id == sent.run && run.end.is_none())
+        });
         if self.outages.work.is_empty() {
             return;
         }
-        let obsolete = self.outages.work.iter().filter(|(work, outage)| self.is_obsolete(work, outage));
-        for work in obsolete.map(|(work, _)| work.clone()).collect::<Vec<Work>>() {
+        let obsolete = self
+            .outages
+            .work
+            .iter()
+            .filter(|(work, outage)| self.is_obsolete(work, outage));
+        for work in obsolete
+            .map(|(work, _)| work.clone())
+            .collect::<Vec<Work>>()
+        {
             if self.suspension(&work).is_some() && matches!(work, Work::Program(_)) {
                 self.cancel_single_writes(&work, SYSTEM_ACTOR, effects);
             }
             self.outages.work.remove(&work);
         }
-        let is_paused = self.outages.work.values().any(|outage| matches!(outage.state, OutageState::Paused(_)));
+        let is_paused = self
+            .outages
+            .work
+            .values()
+            .any(|outage| matches!(outage.state, OutageState::Paused(_)));
         self.set_outage_alarm(is_paused, effects);
     }
 
     fn is_obsolete(&self, work: &Work, outage: &Outage) -> bool {
         let is_settled = match outage.state {
             OutageState::Continued(length) if outage.follows_restart => {
-                matches!(work, Work::Actor(_)) && self.time.saturating_since(outage.since.saturating_add(length)) > ACTOR_CORRECTED_WITHIN
+                matches!(work, Work::Actor(_))
+                    && self
+                        .time
+                        .saturating_since(outage.since.saturating_add(length))
+                        > ACTOR_CORRECTED_WITHIN
             }
             OutageState::Continued(_) => true,
             OutageState::Checking | OutageState::Paused(_) => false,
         };
-        is_settled || self.identify_work(work).is_none_or(|(id, _)| id != outage.id) || self.has_received_stop(work, outage.index)
+        is_settled
+            || self
+                .identify_work(work)
+                .is_none_or(|(id, _)| id != outage.id)
+            || self.has_received_stop(work, outage.index)
     }
 
     fn set_outage_alarm(&mut self, is_active: bool, effects: &mut Vec<Effect>) {
         if let Some(alarm) = AlarmId::parse(ALARM) {
-            self.set_internal_alarm(&alarm, is_active, Priority::High, msg!(work_paused), effects);
+            self.set_internal_alarm(
+                &alarm,
+                is_active,
+                Priority::High,
+                msg!(work_paused),
+                effects,
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Keeps `takeover = "reassert"` from switching outputs on after a long outage. Such a tag gets a write hold instead. The hold ends by
-//! itself if the device still has the setpoint.
+//! Keeps `takeover = "reassert"` from switching outputs on after a long outage. Such a tag gets a
+//! write hold instead. The hold ends by itself if the device still has the setpoint.
 
 use crate::reply::Effect;
 use crate::runs::is_program;
@@ -9,11 +9,13 @@ use labkeeper_model::{AlarmId, CommandState, Epoch, Name, TagPath, Timestamp, ms
 use std::time::Duration;
 
 const ALARM: &str = "system/outage/holds";
-/// An owner reads a device and reports the end of its fault in either order. Both happen within the time limit of a takeover.
+/// An owner reads a device and reports the end of its fault in either order. Both happen within the
+/// time limit of a takeover.
 const RECONCILED_WITHIN: Duration = Duration::from_secs(10);
 
 impl Machine {
-    /// Returns whether the policy `reassert` must wait for a user, if the tag has been without control from `since` on.
+    /// Returns whether the policy `reassert` must wait for a user, if the tag has been without
+    /// control from `since` on.
     pub(crate) fn is_too_late_to_reassert(&self, tag: &TagPath, since: Timestamp) -> bool {
         self.time.saturating_since(since) > self.site.resume_within && self.has_reassert_limit(tag)
     }
@@ -23,33 +25,61 @@ impl Machine {
     pub fn has_reassert_limit(&self, tag: &TagPath) -> bool {
         self.feature_level >= FeatureLevel::Four
             && !self.site.resume_unattended
-            && self.site.tag(tag).is_some_and(|(_, spec)| spec.takeover == Takeover::Reassert)
-            && self.setpoints.get(tag).is_some_and(|setpoint| setpoint.state == CommandState::Verified)
+            && self
+                .site
+                .tag(tag)
+                .is_some_and(|(_, spec)| spec.takeover == Takeover::Reassert)
+            && self
+                .setpoints
+                .get(tag)
+                .is_some_and(|setpoint| setpoint.state == CommandState::Verified)
             && Name::new(tag.device()).is_ok_and(|device| !is_program(&self.site, &device))
     }
 
-    /// Returns whether the policy `reassert` must wait for a user, because the device is returning from a long fault.
+    /// Returns whether the policy `reassert` must wait for a user, because the device is returning
+    /// from a long fault.
     #[must_use]
     pub fn has_fault_outdated_reassert(&self, tag: &TagPath) -> bool {
         self.comm_fault_of(tag).is_some_and(|fault| {
-            let is_current = fault.condition.is_active() || self.time.saturating_since(fault.since) < RECONCILED_WITHIN;
+            let is_current = fault.condition.is_active()
+                || self.time.saturating_since(fault.since) < RECONCILED_WITHIN;
             fault.occurrence > 0 && is_current && self.is_too_late_to_reassert(tag, fault.raised)
         })
     }
 
     /// Places or ends a hold when the owner has read a tag. Returns the outcome to store.
-    pub(crate) fn review_outage_hold(&mut self, tag: &TagPath, outcome: ReconcileOutcome, epoch: Epoch) -> ReconcileOutcome {
-        let ReconcileOutcome::Held { actual } = &outcome else { return outcome };
-        // The owner asks for this hold after a long fault, or if its clock has not counted the outage.
+    pub(crate) fn review_outage_hold(
+        &mut self,
+        tag: &TagPath,
+        outcome: ReconcileOutcome,
+        epoch: Epoch,
+    ) -> ReconcileOutcome {
+        let ReconcileOutcome::Held { actual } = &outcome else {
+            return outcome;
+        };
+        // The owner asks for this hold after a long fault, or if its clock has not counted the
+        // outage.
         if self.has_reassert_limit(tag) {
-            self.holds.entry(tag.clone()).or_insert(Hold { reason: HoldReason::Outage, epoch, since: self.time, actual: None });
+            self.holds.entry(tag.clone()).or_insert(Hold {
+                reason: HoldReason::Outage,
+                epoch,
+                since: self.time,
+                actual: None,
+            });
         }
         let is_kept = || {
             let (wanted, (_, spec)) = (&self.setpoints.get(tag)?.value, self.site.tag(tag)?);
-            let tolerance = spec.verification(&Name::new(tag.tag()).ok()?, wanted)?.tolerance;
+            let tolerance = spec
+                .verification(&Name::new(tag.tag()).ok()?, wanted)?
+                .tolerance;
             Some(spec.takeover == Takeover::Reassert && actual.within(wanted, tolerance))
         };
-        if self.holds.get(tag).is_some_and(|hold| hold.reason == HoldReason::Outage) && is_kept() == Some(true) {
+        if self
+            .holds
+            .get(tag)
+            .is_some_and(|hold| hold.reason == HoldReason::Outage)
+            && is_kept() == Some(true)
+        {
             self.holds.remove(tag);
             return ReconcileOutcome::Matches;
         }
@@ -58,11 +88,21 @@ impl Machine {
 
     /// Keeps an alarm active while a tag that its owner has checked is still held.
     pub(super) fn update_outage_hold_alarm(&mut self, effects: &mut Vec<Effect>) {
-        if effects.iter().any(|effect| matches!(effect, Effect::TagChanged { .. } | Effect::SiteChanged))
+        if effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::TagChanged { .. } | Effect::SiteChanged))
             && let Some(alarm) = AlarmId::parse(ALARM)
         {
-            let is_active = self.holds.iter().any(|(tag, hold)| hold.reason == HoldReason::Outage && self.drifts.contains_key(tag));
-            self.set_internal_alarm(&alarm, is_active, Priority::High, msg!(setpoints_held_after_outage), effects);
+            let is_active = self.holds.iter().any(|(tag, hold)| {
+                hold.reason == HoldReason::Outage && self.drifts.contains_key(tag)
+            });
+            self.set_internal_alarm(
+                &alarm,
+                is_active,
+                Priority::High,
+                msg!(setpoints_held_after_outage),
+                effects,
+            );
         }
     }
 }

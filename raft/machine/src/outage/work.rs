@@ -1,9 +1,11 @@
-//! Gives ramps, restores, runs and actors one interface: whether they are in progress, which tags they use, and which commands they
-//! have sent.
+//! Gives ramps, restores, runs and actors one interface: whether they are in progress, which tags
+//! they use, and which commands they have sent.
 
 use crate::restores::RestoreRow;
 use crate::{ClientRequest, CommandKind, FeatureLevel, Machine, Operation, RampState, TagCommand};
-use labkeeper_model::{CommandId, CommandState, LogIndex, Name, TagPath, Timestamp, Value, text_arguments};
+use labkeeper_model::{
+    CommandId, CommandState, LogIndex, Name, TagPath, Timestamp, Value, text_arguments,
+};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -57,35 +59,64 @@ impl fmt::Display for Work {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProgramCommands {
     pub run: String,
-    /// The latest accepted command for each tag. A tag that the run has only restored has the id of that restore, which is separate work.
+    /// The latest accepted command for each tag. A tag that the run has only restored has the id of
+    /// that restore, which is separate work.
     pub commands: BTreeMap<TagPath, CommandId>,
 }
 
 impl Machine {
     pub(super) fn work_in_progress(&self) -> Vec<Work> {
         let programs = self.runs.keys().cloned().map(Work::Program);
-        let restores = self.restores.iter().map(|restore| Work::Restore(restore.request.id));
-        let ramps = self.commands.all_outstanding().map(|record| Work::Ramp(record.tag.clone()));
-        let actors = self.site.devices.iter().filter(|(_, device)| device.is_actor()).map(|(name, _)| Work::Actor(name.clone()));
-        programs.chain(restores).chain(actors).chain(ramps).filter(|work| self.identify_work(work).is_some()).collect()
+        let restores = self
+            .restores
+            .iter()
+            .map(|restore| Work::Restore(restore.request.id));
+        let ramps = self
+            .commands
+            .all_outstanding()
+            .map(|record| Work::Ramp(record.tag.clone()));
+        let actors = self
+            .site
+            .devices
+            .iter()
+            .filter(|(_, device)| device.is_actor())
+            .map(|(name, _)| Work::Actor(name.clone()));
+        programs
+            .chain(restores)
+            .chain(actors)
+            .chain(ramps)
+            .filter(|work| self.identify_work(work).is_some())
+            .collect()
     }
 
     /// Returns whether a command belongs to a restore or a run that is in progress.
     pub(crate) fn has_sender(&self, record: &TagCommand) -> bool {
-        let is_sender = |work: &Work| !matches!(work, Work::Ramp(_)) && self.commands_of(work).get(&record.tag) == Some(&record.id);
+        let is_sender = |work: &Work| {
+            !matches!(work, Work::Ramp(_))
+                && self.commands_of(work).get(&record.tag) == Some(&record.id)
+        };
         self.work_in_progress().iter().any(is_sender)
     }
 
     /// Returns the id and the start of work; `None` if it is not in progress.
     pub(super) fn identify_work(&self, work: &Work) -> Option<(String, Timestamp)> {
         match work {
-            Work::Program(device) => self.runs.get(device).filter(|run| run.end.is_none()).map(|run| (run.id.clone(), run.started)),
-            Work::Restore(id) => {
-                self.find_restore(id).filter(|restore| restore.is_active()).map(|restore| (id.to_string(), restore.started))
-            }
-            Work::Actor(device) => self.has_actor_work(device).then(|| (device.to_string(), Timestamp(0))),
+            Work::Program(device) => self
+                .runs
+                .get(device)
+                .filter(|run| run.end.is_none())
+                .map(|run| (run.id.clone(), run.started)),
+            Work::Restore(id) => self
+                .find_restore(id)
+                .filter(|restore| restore.is_active())
+                .map(|restore| (id.to_string(), restore.started)),
+            Work::Actor(device) => self
+                .has_actor_work(device)
+                .then(|| (device.to_string(), Timestamp(0))),
             Work::Ramp(tag) => {
-                let (record, _) = self.active_ramp(tag).filter(|(_, ramp)| ramp.state == RampState::Ramping)?;
+                let (record, _) = self
+                    .active_ramp(tag)
+                    .filter(|(_, ramp)| ramp.state == RampState::Ramping)?;
                 Some((record.id.to_string(), record.steps.first()?.1))
             }
         }
@@ -95,20 +126,49 @@ impl Machine {
     #[must_use]
     pub fn commands_of(&self, work: &Work) -> BTreeMap<TagPath, CommandId> {
         match work {
-            Work::Program(device) => self.outages.programs.get(device).map(|sent| sent.commands.clone()).unwrap_or_default(),
+            Work::Program(device) => self
+                .outages
+                .programs
+                .get(device)
+                .map(|sent| sent.commands.clone())
+                .unwrap_or_default(),
             Work::Restore(id) => {
-                let Some(restore) = self.find_restore(id) else { return BTreeMap::new() };
-                let started = restore.request.rows.iter().take(restore.results.len()).enumerate();
-                started.map(|(number, row)| (row.tag.clone(), restore.request.command_id(number))).collect()
+                let Some(restore) = self.find_restore(id) else {
+                    return BTreeMap::new();
+                };
+                let started = restore
+                    .request
+                    .rows
+                    .iter()
+                    .take(restore.results.len())
+                    .enumerate();
+                started
+                    .map(|(number, row)| (row.tag.clone(), restore.request.command_id(number)))
+                    .collect()
             }
             Work::Actor(_) => BTreeMap::new(),
-            Work::Ramp(tag) => self.outstanding_setpoint_command(tag).map(|id| (tag.clone(), id)).into_iter().collect(),
+            Work::Ramp(tag) => self
+                .outstanding_setpoint_command(tag)
+                .map(|id| (tag.clone(), id))
+                .into_iter()
+                .collect(),
         }
     }
 
     pub(super) fn unwritten_commands_of(&self, work: &Work) -> Vec<Arc<TagCommand>> {
-        let records = self.commands_of(work).into_iter().filter_map(|(tag, id)| self.commands.get(&id).filter(|record| record.tag == tag));
-        records.filter(|record| matches!(record.state(), CommandState::Committed | CommandState::Dispatched)).cloned().collect()
+        let records = self
+            .commands_of(work)
+            .into_iter()
+            .filter_map(|(tag, id)| self.commands.get(&id).filter(|record| record.tag == tag));
+        records
+            .filter(|record| {
+                matches!(
+                    record.state(),
+                    CommandState::Committed | CommandState::Dispatched
+                )
+            })
+            .cloned()
+            .collect()
     }
 
     /// Returns the tags that a user must be allowed to operate in order to start this work.
@@ -116,9 +176,12 @@ impl Machine {
     pub fn tags_to_start(&self, work: &Work) -> Vec<TagPath> {
         match work {
             Work::Program(device) => self.running_tag(device).into_iter().collect(),
-            Work::Restore(id) => {
-                self.find_restore(id).into_iter().flat_map(|restore| &restore.request.rows).map(|row| row.tag.clone()).collect()
-            }
+            Work::Restore(id) => self
+                .find_restore(id)
+                .into_iter()
+                .flat_map(|restore| &restore.request.rows)
+                .map(|row| row.tag.clone())
+                .collect(),
             Work::Actor(device) => self.actions_of(device),
             Work::Ramp(tag) => vec![tag.clone()],
         }
@@ -128,52 +191,81 @@ impl Machine {
     #[must_use]
     pub fn equal_rows_of(&self, work: &Work) -> &[RestoreRow] {
         let Work::Restore(id) = work else { return &[] };
-        self.find_restore(id).map(|restore| restore.request.equal_rows.as_slice()).unwrap_or_default()
+        self.find_restore(id)
+            .map(|restore| restore.request.equal_rows.as_slice())
+            .unwrap_or_default()
     }
 
     /// Returns the tags on whose values work relies so far.
     #[must_use]
     pub fn tags_to_check(&self, work: &Work) -> Vec<TagPath> {
-        self.commands_of(work).into_keys().chain(self.equal_rows_of(work).iter().map(|row| row.tag.clone())).collect()
+        self.commands_of(work)
+            .into_keys()
+            .chain(self.equal_rows_of(work).iter().map(|row| row.tag.clone()))
+            .collect()
     }
 
     pub(super) fn tags_used_by(&self, work: &Work) -> Vec<TagPath> {
-        self.tags_to_start(work).into_iter().chain(self.tags_to_check(work)).collect()
+        self.tags_to_start(work)
+            .into_iter()
+            .chain(self.tags_to_check(work))
+            .collect()
     }
 
     pub(crate) fn running_tag(&self, program: &Name) -> Option<TagPath> {
-        Some(TagPath::new(&self.site.devices.get(program)?.segment, program, &Name::new("running").ok()?))
+        Some(TagPath::new(
+            &self.site.devices.get(program)?.segment,
+            program,
+            &Name::new("running").ok()?,
+        ))
     }
 
     /// Returns the suspended restore or program that has sent a command.
     pub(super) fn suspended_sender(&self, record: &TagCommand) -> Option<&Work> {
         // Ramps are ordered last.
-        let mut senders = self.suspended_work().map(|(work, _)| work).take_while(|work| !matches!(work, Work::Ramp(_)));
+        let mut senders = self
+            .suspended_work()
+            .map(|(work, _)| work)
+            .take_while(|work| !matches!(work, Work::Ramp(_)));
         senders.find(|work| self.has_sent(work, record))
     }
 
-    /// Returns the restore or program whose values must hold when a command is written. Safe values, cleanups, and actions that have
-    /// started under another owner do not depend on them.
+    /// Returns the restore or program whose values must hold when a command is written. Safe
+    /// values, cleanups, and actions that have started under another owner do not depend on them.
     #[must_use]
     pub fn sender_to_check(&self, record: &TagCommand) -> Option<Work> {
-        let has_started = record.kind == CommandKind::Action && record.state() != CommandState::Committed;
+        let has_started =
+            record.kind == CommandKind::Action && record.state() != CommandState::Committed;
         if self.feature_level < FeatureLevel::Four || self.site.resume_unattended || has_started {
             return None;
         }
         let programs = self.outages.programs.keys().cloned().map(Work::Program);
-        let restores = self.restores.iter().filter(|restore| restore.is_active()).map(|restore| Work::Restore(restore.request.id));
-        let sender = programs.chain(restores).find(|work| self.has_sent(work, record))?;
-        let is_exempt = self.sets_safe_value(record) || matches!(&sender, Work::Program(device) if self.is_cleanup(device, record));
+        let restores = self
+            .restores
+            .iter()
+            .filter(|restore| restore.is_active())
+            .map(|restore| Work::Restore(restore.request.id));
+        let sender = programs
+            .chain(restores)
+            .find(|work| self.has_sent(work, record))?;
+        let is_exempt = self.sets_safe_value(record)
+            || matches!(&sender, Work::Program(device) if self.is_cleanup(device, record));
         (!is_exempt).then_some(sender)
     }
 
     fn has_sent(&self, work: &Work, record: &TagCommand) -> bool {
         match work {
-            Work::Program(device) => {
-                self.outages.programs.get(device).is_some_and(|sent| sent.commands.get(&record.tag) == Some(&record.id))
-            }
+            Work::Program(device) => self
+                .outages
+                .programs
+                .get(device)
+                .is_some_and(|sent| sent.commands.get(&record.tag) == Some(&record.id)),
             Work::Restore(id) => self.find_restore(id).is_some_and(|restore| {
-                let row = restore.request.rows.iter().position(|row| row.tag == record.tag);
+                let row = restore
+                    .request
+                    .rows
+                    .iter()
+                    .position(|row| row.tag == record.tag);
                 row.is_some_and(|row| restore.request.command_id(row) == record.id)
             }),
             Work::Actor(_) | Work::Ramp(_) => false,
@@ -184,49 +276,87 @@ impl Machine {
     #[must_use]
     pub fn suspended_parent(&self, work: &Work) -> Option<&Work> {
         let Work::Ramp(tag) = work else { return None };
-        self.suspended_sender(self.commands.get(&self.outstanding_setpoint_command(tag)?)?)
+        self.suspended_sender(
+            self.commands
+                .get(&self.outstanding_setpoint_command(tag)?)?,
+        )
     }
 
-    /// Returns whether a program's process has received a stop that was requested after the log entry `after`. If the program were released
-    /// before it knows of the stop, it would execute its next step instead of its cleanup.
+    /// Returns whether a program's process has received a stop that was requested after the log
+    /// entry `after`. If the program were released before it knows of the stop, it would execute
+    /// its next step instead of its cleanup.
     pub(super) fn has_received_stop(&self, work: &Work, after: LogIndex) -> bool {
-        let Work::Program(device) = work else { return false };
-        let Some(setpoint) = self.running_tag(device).and_then(|tag| self.setpoints.get(&tag)) else { return false };
+        let Work::Program(device) = work else {
+            return false;
+        };
+        let Some(setpoint) = self
+            .running_tag(device)
+            .and_then(|tag| self.setpoints.get(&tag))
+        else {
+            return false;
+        };
         setpoint.value == Value::Bool(false)
-            && matches!(setpoint.state, CommandState::Written | CommandState::Verified)
-            && self.commands.get(&setpoint.command_id).is_some_and(|record| record.log_index > after)
+            && matches!(
+                setpoint.state,
+                CommandState::Written | CommandState::Verified
+            )
+            && self
+                .commands
+                .get(&setpoint.command_id)
+                .is_some_and(|record| record.log_index > after)
     }
 
-    /// Returns the program that a new command claims to come from. Programs of every version use the actor `program SEGMENT/DEVICE`. With
-    /// authentication, the caller must also be allowed to operate that program.
+    /// Returns the program that a new command claims to come from. Programs of every version use
+    /// the actor `program SEGMENT/DEVICE`. With authentication, the caller must also be allowed to
+    /// operate that program.
     pub(crate) fn sending_program(&self, request: &ClientRequest) -> Option<(Name, CommandId)> {
-        let (_, device) = request.origin.actor.strip_prefix("program ")?.split_once('/')?;
+        let (_, device) = request
+            .origin
+            .actor
+            .strip_prefix("program ")?
+            .split_once('/')?;
         let id = match &request.operation {
             Operation::Setpoint(setpoint) => setpoint.id,
             Operation::Action(action) => action.id,
             Operation::StartRestore(restore) => restore.id,
             _ => return None,
         };
-        let device = Name::new(device).ok().filter(|_| self.feature_level >= FeatureLevel::Four && self.commands.get(&id).is_none())?;
+        let device = Name::new(device).ok().filter(|_| {
+            self.feature_level >= FeatureLevel::Four && self.commands.get(&id).is_none()
+        })?;
         if let Some(caller) = self.identify_caller(request, self.time).ok()? {
-            let resume = Operation::ResolveOutage { work: Work::Program(device.clone()), resume: true };
+            let resume = Operation::ResolveOutage {
+                work: Work::Program(device.clone()),
+                resume: true,
+            };
             self.authorize_operation(&caller, &resume, self.time).ok()?;
         }
         Some((device, id))
     }
 
     /// Records an accepted command or restore as part of a program's run.
-    pub(crate) fn record_program_command(&mut self, device: Name, id: CommandId, equal_rows: &[RestoreRow]) {
-        let record = self.commands.get(&id).filter(|record| record.accepted.is_some() && record.tag.device() != device.as_str());
+    pub(crate) fn record_program_command(
+        &mut self,
+        device: Name,
+        id: CommandId,
+        equal_rows: &[RestoreRow],
+    ) {
+        let record = self
+            .commands
+            .get(&id)
+            .filter(|record| record.accepted.is_some() && record.tag.device() != device.as_str());
         let mut restored = self.tags_used_by(&Work::Restore(id));
         restored.extend(equal_rows.iter().map(|row| row.tag.clone()));
         if record.is_none() && restored.is_empty() {
             return;
         }
-        let Some(run) = self.runs.get(&device).filter(|run| run.end.is_none()) else { return };
+        let Some(run) = self.runs.get(&device).filter(|run| run.end.is_none()) else {
+            return;
+        };
         let sent = self.outages.programs.entry(device).or_default();
         sent.run.clone_from(&run.id);
-        sent.commands.extend(record.map(|record| (record.tag.clone(), id)));
+        sent.commands
+            .extend(record.map(|record| (record.tag.clone(), id)));
         for tag in restored {
             sent.commands.entry(tag).or_insert(id);
         }

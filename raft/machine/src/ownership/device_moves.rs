@@ -6,14 +6,15 @@
 //!                                                                      or the owner's session ends
 //! ```
 //!
-//! A configuration takes effect when it is committed, but an owner runs the configuration that its replica has applied. If the replica
-//! lags, the owner keeps controlling a device that now belongs to another node's segment. The owner's lease does not prevent this, because
-//! the lease covers the node and not the device. So no other node writes to the device's address until the previous owner has confirmed the
-//! release or has lost its session. The two events are equivalent, because a session ends only after the node's last connection is closed
-//! or cannot be written to.
+//! A configuration takes effect when it is committed, but an owner runs the configuration that its
+//! replica has applied. If the replica lags, the owner keeps controlling a device that now belongs
+//! to another node's segment. The owner's lease does not prevent this, because the lease covers the
+//! node and not the device. So no other node writes to the device's address until the previous
+//! owner has confirmed the release or has lost its session. The two events are equivalent, because
+//! a session ends only after the node's last connection is closed or cannot be written to.
 //!
-//! No clock is involved. The owner repeats its confirmation for as long as the state shows a pending move, so a lost confirmation is sent
-//! again.
+//! No clock is involved. The owner repeats its confirmation for as long as the state shows a
+//! pending move, so a lost confirmation is sent again.
 
 use crate::reply::{Effect, Rejection, Reply};
 use crate::{FeatureLevel, Machine};
@@ -21,46 +22,71 @@ use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{NodeId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// For each device address: the sessions that may still control it, each with the first configuration version in which the device left that
-/// session's segment.
+/// For each device address: the sessions that may still control it, each with the first
+/// configuration version in which the device left that session's segment.
 pub type DeviceMoves = BTreeMap<String, BTreeMap<SessionId, u64>>;
 
 impl Machine {
     /// Returns whether a session other than `session` may still control the device at this address.
     #[must_use]
     pub fn is_move_pending(&self, address: &str, session: SessionId) -> bool {
-        self.device_moves.get(address).is_some_and(|sessions| sessions.keys().any(|other| *other != session))
+        self.device_moves
+            .get(address)
+            .is_some_and(|sessions| sessions.keys().any(|other| *other != session))
     }
 
-    /// Returns the configuration version that a session's node must confirm to free its moved devices; `None` if it has no pending moves.
+    /// Returns the configuration version that a session's node must confirm to free its moved
+    /// devices; `None` if it has no pending moves.
     #[must_use]
     pub fn site_version_to_confirm(&self, session: SessionId) -> Option<u64> {
-        self.device_moves.values().filter_map(|sessions| sessions.get(&session)).copied().max()
+        self.device_moves
+            .values()
+            .filter_map(|sessions| sessions.get(&session))
+            .copied()
+            .max()
     }
 
-    /// Records the devices that leave an owned segment when the configuration `next` is applied as `version`.
+    /// Records the devices that leave an owned segment when the configuration `next` is applied as
+    /// `version`.
     pub(crate) fn record_device_moves(&mut self, next: &SiteSpec, version: u64) {
-        let unmoved: BTreeSet<(&str, &str)> =
-            next.devices.values().map(|device| (device.segment.as_str(), device.address.as_str())).collect();
-        let leaving = self.site.devices.values().filter(|device| !unmoved.contains(&(device.segment.as_str(), device.address.as_str())));
-        // A writable device can also leave a gateway or broker at which its segment keeps other devices.
+        let unmoved: BTreeSet<(&str, &str)> = next
+            .devices
+            .values()
+            .map(|device| (device.segment.as_str(), device.address.as_str()))
+            .collect();
+        let leaving = self.site.devices.values().filter(|device| {
+            !unmoved.contains(&(device.segment.as_str(), device.address.as_str()))
+        });
+        // A writable device can also leave a gateway or broker at which its segment keeps other
+        // devices.
         let moving = self.site.devices.iter().filter(|(name, device)| {
             self.feature_level() >= FeatureLevel::Four
-                && next.devices.get(*name).is_some_and(|next| next.segment != device.segment)
+                && next
+                    .devices
+                    .get(*name)
+                    .is_some_and(|next| next.segment != device.segment)
                 && device.tags.values().any(|tag| tag.access.is_writable())
         });
         let controlled: Vec<(String, SessionId)> = leaving
             .chain(moving.map(|(_, device)| device))
-            .map(|device| (device.address.clone(), self.stored_ownership(device.segment.as_str()).session))
+            .map(|device| {
+                (
+                    device.address.clone(),
+                    self.stored_ownership(device.segment.as_str()).session,
+                )
+            })
             .filter(|(_, session)| *session != SessionId(0))
             .collect();
         for (address, session) in controlled {
-            self.device_moves.entry(address).or_default().insert(session, version);
+            self.device_moves
+                .entry(address)
+                .or_default()
+                .insert(session, version);
         }
     }
 
-    /// Handles an owner's confirmation that it runs this configuration version or a later one. The devices that left its segments up to
-    /// that version become free.
+    /// Handles an owner's confirmation that it runs this configuration version or a later one. The
+    /// devices that left its segments up to that version become free.
     pub(crate) fn confirm_site(
         &mut self,
         node: NodeId,
@@ -73,8 +99,14 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Ends a session's pending moves up to this configuration version. When the session has ended, the caller passes the maximum version.
-    pub(crate) fn end_device_moves(&mut self, session: SessionId, version: u64, effects: &mut Vec<Effect>) {
+    /// Ends a session's pending moves up to this configuration version. When the session has ended,
+    /// the caller passes the maximum version.
+    pub(crate) fn end_device_moves(
+        &mut self,
+        session: SessionId,
+        version: u64,
+        effects: &mut Vec<Effect>,
+    ) {
         let before = self.device_moves.len();
         self.device_moves.retain(|_, sessions| {
             sessions.retain(|previous, left_in| *previous != session || *left_in > version);

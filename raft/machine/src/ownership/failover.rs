@@ -1,4 +1,5 @@
-//! Finds segments that cannot fail over because too few nodes have their Python drivers, or a path to their devices.
+//! Finds segments that cannot fail over because too few nodes have their Python drivers, or a path
+//! to their devices.
 
 use crate::log_command::NodeInfo;
 use crate::ownership::reaches;
@@ -17,39 +18,71 @@ pub struct NoFailover {
 }
 
 impl Machine {
-    /// Returns the segments of `site` that have no failover with the drivers that the nodes have installed. A segment that only one node
-    /// reaches is not listed: installing a driver would not change that.
+    /// Returns the segments of `site` that have no failover with the drivers that the nodes have
+    /// installed. A segment that only one node reaches is not listed: installing a driver would not
+    /// change that.
     #[must_use]
     pub fn segments_without_failover(&self, site: &SiteSpec) -> BTreeMap<Name, NoFailover> {
         let mut needed: BTreeMap<&Name, Vec<&PythonOptions>> = BTreeMap::new();
         for device in site.devices.values() {
             // The driver of a host link runs on another computer.
-            if let Some(python) = device.python.as_ref().filter(|python| python.link != PythonLink::Host) {
+            if let Some(python) = device
+                .python
+                .as_ref()
+                .filter(|python| python.link != PythonLink::Host)
+            {
                 needed.entry(&device.segment).or_default().push(python);
             }
         }
-        needed.into_iter().filter_map(|(segment, drivers)| Some((segment.clone(), self.no_failover(segment, &drivers)?))).collect()
+        needed
+            .into_iter()
+            .filter_map(|(segment, drivers)| {
+                Some((segment.clone(), self.no_failover(segment, &drivers)?))
+            })
+            .collect()
     }
 
-    /// Returns the segments whose owner reaches the devices, while no standby that could take over does. If the owner does not reach them
-    /// either, they are probably switched off, and have their own alarms.
+    /// Returns the segments whose owner reaches the devices, while no standby that could take over
+    /// does. If the owner does not reach them either, they are probably switched off, and have
+    /// their own alarms.
     #[must_use]
     pub fn segments_without_standby_path(&self) -> BTreeMap<Name, NoFailover> {
-        let has_poor_report =
-            |segment: &&Name| self.reach_reports.get(segment.as_str()).into_iter().flatten().any(|(_, report)| report.is_poor());
+        let has_poor_report = |segment: &&Name| {
+            self.reach_reports
+                .get(segment.as_str())
+                .into_iter()
+                .flatten()
+                .any(|(_, report)| report.is_poor())
+        };
         let segments = self.site.segments.keys().filter(has_poor_report);
-        segments.filter_map(|segment| Some((segment.clone(), self.no_standby_path(segment.as_str())?))).collect()
+        segments
+            .filter_map(|segment| Some((segment.clone(), self.no_standby_path(segment.as_str())?)))
+            .collect()
     }
 
     fn no_standby_path(&self, segment: &str) -> Option<NoFailover> {
-        let is_poor = |node| self.reach_report(segment, node).is_some_and(|report| report.is_poor());
-        let owner = self.stored_ownership(segment).owner.filter(|owner| !is_poor(*owner))?;
-        let standbys = self.placement(segment)?.candidates.into_iter().filter(|candidate| candidate.eligible && candidate.node != owner);
+        let is_poor = |node| {
+            self.reach_report(segment, node)
+                .is_some_and(|report| report.is_poor())
+        };
+        let owner = self
+            .stored_ownership(segment)
+            .owner
+            .filter(|owner| !is_poor(*owner))?;
+        let standbys = self
+            .placement(segment)?
+            .candidates
+            .into_iter()
+            .filter(|candidate| candidate.eligible && candidate.node != owner);
         let causes = standbys.map(|standby| {
-            matches!(standby.reason, PlacementReason::PoorReach { .. }).then(|| joined!(self.node_name(standby.node), " ", standby.reason))
+            matches!(standby.reason, PlacementReason::PoorReach { .. })
+                .then(|| joined!(self.node_name(standby.node), " ", standby.reason))
         });
         let causes = causes.collect::<Option<Vec<Message>>>()?;
-        (!causes.is_empty()).then(|| NoFailover { cause: Message::join(causes, ", "), remedy: msg!(check_standby_connections) })
+        (!causes.is_empty()).then(|| NoFailover {
+            cause: Message::join(causes, ", "),
+            remedy: msg!(check_standby_connections),
+        })
     }
 
     /// Returns a warning for each segment of `site` that would have no failover.
@@ -61,17 +94,35 @@ impl Machine {
             message: msg!(no_failover, no_failover.cause),
             remedy: no_failover.remedy,
         };
-        self.segments_without_failover(site).into_iter().map(warning).collect()
+        self.segments_without_failover(site)
+            .into_iter()
+            .map(warning)
+            .collect()
     }
 
     fn no_failover(&self, segment: &Name, drivers: &[&PythonOptions]) -> Option<NoFailover> {
-        let candidates: Vec<&NodeInfo> = self.nodes.values().filter(|node| reaches(node, segment)).collect();
+        let candidates: Vec<&NodeInfo> = self
+            .nodes
+            .values()
+            .filter(|node| reaches(node, segment))
+            .collect();
         let describe_obstacle = |node: &&NodeInfo| {
-            let driver = drivers.iter().find(|driver| !node.driver_digests.contains(&driver.digest))?;
-            Some(msg!(node_lacks_driver, node.name, driver.code, driver.digest))
+            let driver = drivers
+                .iter()
+                .find(|driver| !node.driver_digests.contains(&driver.digest))?;
+            Some(msg!(
+                node_lacks_driver,
+                node.name,
+                driver.code,
+                driver.digest
+            ))
         };
         let obstacles: Vec<Message> = candidates.iter().filter_map(describe_obstacle).collect();
-        (candidates.len() > 1 && obstacles.len().saturating_add(1) >= candidates.len())
-            .then(|| NoFailover { cause: Message::join(obstacles, ", "), remedy: msg!(install_driver_on_nodes) })
+        (candidates.len() > 1 && obstacles.len().saturating_add(1) >= candidates.len()).then(|| {
+            NoFailover {
+                cause: Message::join(obstacles, ", "),
+                remedy: msg!(install_driver_on_nodes),
+            }
+        })
     }
 }

@@ -9,12 +9,15 @@
 //!            or a restore: see `recovery`
 //! ```
 //!
-//! The entry that grants a segment also places the holds, so no setpoint can be committed in between. A held tag accepts no setpoints, and
-//! its owner writes nothing to it. A setpoint that was committed before the hold waits for the confirmation until its deadline.
+//! The entry that grants a segment also places the holds, so no setpoint can be committed in
+//! between. A held tag accepts no setpoints, and its owner writes nothing to it. A setpoint that
+//! was committed before the hold waits for the confirmation until its deadline.
 //!
-//! **Why dangerous tags are held.** A process that freezes between checking its lease and sending a write will send it when it resumes. A
-//! device that compares epochs rejects that write. If only the lease protects the device, the system cannot know whether such a write is
-//! still to come, so an operator decides. After a planned move the previous owner has closed its connections, and this risk does not exist.
+//! **Why dangerous tags are held.** A process that freezes between checking its lease and sending a
+//! write will send it when it resumes. A device that compares epochs rejects that write. If only
+//! the lease protects the device, the system cannot know whether such a write is still to come, so
+//! an operator decides. After a planned move the previous owner has closed its connections, and
+//! this risk does not exist.
 
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::commands::admission::invalid_value_error;
@@ -29,11 +32,26 @@ use labkeeper_model::{CommandState, Epoch, ErrorCode, Message, TagPath, Value, j
 use std::sync::Arc;
 
 impl Machine {
-    /// Places the holds that a grant with this cause requires on the tags of a segment. `previous_epoch` is the epoch before the grant.
-    pub(crate) fn hold_tags(&mut self, segment: &str, previous_epoch: Epoch, cause: TakeoverCause, effects: &mut Vec<Effect>) {
-        let tags = self.site.tags_of(segment).filter(|(.., tag)| tag.access.is_writable());
+    /// Places the holds that a grant with this cause requires on the tags of a segment.
+    /// `previous_epoch` is the epoch before the grant.
+    pub(crate) fn hold_tags(
+        &mut self,
+        segment: &str,
+        previous_epoch: Epoch,
+        cause: TakeoverCause,
+        effects: &mut Vec<Effect>,
+    ) {
+        let tags = self
+            .site
+            .tags_of(segment)
+            .filter(|(.., tag)| tag.access.is_writable());
         let held: Vec<(TagPath, HoldReason)> = tags
-            .filter_map(|(path, device, tag)| Some((path.clone(), self.hold_reason(&path, device, tag, (previous_epoch, cause))?)))
+            .filter_map(|(path, device, tag)| {
+                Some((
+                    path.clone(),
+                    self.hold_reason(&path, device, tag, (previous_epoch, cause))?,
+                ))
+            })
             .collect();
         if held.is_empty() {
             return;
@@ -42,11 +60,34 @@ impl Machine {
         let names: Vec<&str> = held.iter().map(|(tag, _)| tag.as_str()).collect();
         let detail = msg!(tags_held, epoch, names.join(" "));
         // A reason is always a plain text, so it gets a wording that never changes.
-        let reason = cause.describe().worded(if self.feature_level < FeatureLevel::Four { Wording::Level3 } else { Wording::Pinned });
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "hold", target: segment, detail, reason: &reason });
+        let reason = cause
+            .describe()
+            .worded(if self.feature_level < FeatureLevel::Four {
+                Wording::Level3
+            } else {
+                Wording::Pinned
+            });
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "hold",
+            target: segment,
+            detail,
+            reason: &reason,
+        });
         for (tag, reason) in held {
-            let since = self.holds.get(&tag).map_or(self.time, |earlier| earlier.since);
-            self.holds.insert(tag.clone(), Hold { reason, epoch, since, actual: None });
+            let since = self
+                .holds
+                .get(&tag)
+                .map_or(self.time, |earlier| earlier.since);
+            self.holds.insert(
+                tag.clone(),
+                Hold {
+                    reason,
+                    epoch,
+                    since,
+                    actual: None,
+                },
+            );
             effects.push(Effect::TagChanged { tag });
         }
     }
@@ -64,15 +105,22 @@ impl Machine {
         if tag.dangerous && device.fencing.level() == FencingLevel::F1 && cause.is_unplanned() {
             return Some(HoldReason::Dangerous);
         }
-        // An owner writes before it reports the write. So any setpoint may have been written, unless the segment never had an owner.
+        // An owner writes before it reports the write. So any setpoint may have been written,
+        // unless the segment never had an owner.
         let may_have_been_written = previous_epoch > Epoch(0) && self.setpoints.contains_key(path);
         // A hold persists across further takeovers.
         let earlier = self.holds.get(path).map(|hold| hold.reason);
         let takeover = self.takeovers_of(path.segment()).next();
-        if earlier.is_none() && takeover.is_some_and(|takeover| self.is_too_late_to_reassert(path, takeover.last_controlled())) {
+        if earlier.is_none()
+            && takeover.is_some_and(|takeover| {
+                self.is_too_late_to_reassert(path, takeover.last_controlled())
+            })
+        {
             return Some(HoldReason::Outage);
         }
-        earlier.or((tag.takeover == Takeover::Hold && may_have_been_written).then_some(HoldReason::Policy))
+        earlier
+            .or((tag.takeover == Takeover::Hold && may_have_been_written)
+                .then_some(HoldReason::Policy))
     }
 
     pub(crate) fn release_hold(
@@ -84,24 +132,43 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
-        let (_, spec) = self.site.tag(tag).ok_or_else(|| Rejection::new(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
+        let (_, spec) = self
+            .site
+            .tag(tag)
+            .ok_or_else(|| Rejection::new(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
         // A later takeover may write the adopted value, so it must be valid as a setpoint.
+        let adopt = adopt.filter(is_storable).map(|reading| {
+            spec.accept(&reading)
+                .map_err(|value_error| invalid_value_error(tag, spec, &reading, &value_error))
+        });
         let adopt = adopt
-            .filter(is_storable)
-            .map(|reading| spec.accept(&reading).map_err(|value_error| invalid_value_error(tag, spec, &reading, &value_error)));
-        let adopt = adopt.transpose().map_err(|(code, message)| Rejection::new(code, message))?;
+            .transpose()
+            .map_err(|(code, message)| Rejection::new(code, message))?;
         // Releasing a tag that is not held succeeds, so that a retry is harmless.
-        let Some(hold) = self.holds.remove(tag) else { return Ok(Reply::Done) };
-        let actual = hold.actual.as_ref().map_or_else(|| msg!(not_read), |actual| msg!(reading, crate::text::value(actual)));
+        let Some(hold) = self.holds.remove(tag) else {
+            return Ok(Reply::Done);
+        };
+        let actual = hold.actual.as_ref().map_or_else(
+            || msg!(not_read),
+            |actual| msg!(reading, crate::text::value(actual)),
+        );
         let released = msg!(hold_released, actual, hold.reason.describe());
-        let adopted = adopt.and_then(|value| self.adopt_reading(tag, value, (actor, reason), effects));
+        let adopted =
+            adopt.and_then(|value| self.adopt_reading(tag, value, (actor, reason), effects));
         let detail = joined!(released, adopted.unwrap_or_default());
-        self.write_audit(AuditEvent { actor, action: "hold", target: tag.as_str(), detail, reason });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "hold",
+            target: tag.as_str(),
+            detail,
+            reason,
+        });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         Ok(Reply::Done)
     }
 
-    /// Replaces a tag's existing setpoint with a reading. No command is created, so nothing is written. Returns a text for the audit log.
+    /// Replaces a tag's existing setpoint with a reading. No command is created, so nothing is
+    /// written. Returns a text for the audit log.
     pub(crate) fn adopt_reading(
         &mut self,
         tag: &TagPath,
@@ -110,17 +177,34 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Option<Message> {
         if let Some(id) = self.outstanding_setpoint_command(tag) {
-            self.end_command(&id, CommandState::Superseded, (ErrorCode::Superseded, msg!(reading_adopted)), effects);
+            self.end_command(
+                &id,
+                CommandState::Superseded,
+                (ErrorCode::Superseded, msg!(reading_adopted)),
+                effects,
+            );
         }
         self.end_drift(tag, effects);
         self.operate.ramps.remove(tag);
         let time = self.new_setpoint_time();
         let setpoint = Arc::make_mut(self.setpoints.get_mut(tag)?);
-        let detail = msg!(adopted, crate::text::value(&setpoint.value), crate::text::value(&value));
+        let detail = msg!(
+            adopted,
+            crate::text::value(&setpoint.value),
+            crate::text::value(&value)
+        );
         let revision = setpoint.revision.next();
         let state = CommandState::Verified;
         let command_id = setpoint.command_id;
-        *setpoint = Setpoint { value, revision, state, command_id, actor: actor.to_owned(), reason: reason.to_owned(), time };
+        *setpoint = Setpoint {
+            value,
+            revision,
+            state,
+            command_id,
+            actor: actor.to_owned(),
+            reason: reason.to_owned(),
+            time,
+        };
         Some(detail)
     }
 }

@@ -9,16 +9,20 @@
 //!         a's session ends, and no other node can take the segment
 //! ```
 //!
-//! **An owner leaves a segment in only two ways**: its session ends, or it reports that it has released the segment. Any other reason for a
-//! move (the home node is back, the node is drained or removed, the configuration changed) only creates a plan, [`Ownership::successor`].
-//! The current owner keeps control until it has closed its connections. So two nodes are never allowed to control one segment at the same
-//! time, however late one of them applies an entry. A removed segment, and the segments of a removed node, are released in the same way.
+//! **An owner leaves a segment in only two ways**: its session ends, or it reports that it has
+//! released the segment. Any other reason for a move (the home node is back, the node is drained or
+//! removed, the configuration changed) only creates a plan, [`Ownership::successor`]. The current
+//! owner keeps control until it has closed its connections. So two nodes are never allowed to
+//! control one segment at the same time, however late one of them applies an entry. A removed
+//! segment, and the segments of a removed node, are released in the same way.
 //!
-//! Every grant takes the next epoch, including a grant to no node and a new grant to the same node. Reports with an earlier epoch are
-//! rejected. The epoch of a removed segment is kept, and continues from there if the segment is added again. (This map grows with the
-//! number of segment names that were ever used. Each takes a few bytes, and users choose them.)
+//! Every grant takes the next epoch, including a grant to no node and a new grant to the same node.
+//! Reports with an earlier epoch are rejected. The epoch of a removed segment is kept, and
+//! continues from there if the segment is added again. (This map grows with the number of segment
+//! names that were ever used. Each takes a few bytes, and users choose them.)
 //!
-//! `placement` decides which node should own a segment. Before a site's first session, `sessionless` decides.
+//! `placement` decides which node should own a segment. Before a site's first session,
+//! `sessionless` decides.
 
 pub(crate) mod device_moves;
 pub(crate) mod drain;
@@ -69,10 +73,15 @@ impl Machine {
 
     /// Returns the segments that a node owns, including segments that were removed from the site.
     pub(crate) fn owned_by(&self, node: NodeId) -> Vec<String> {
-        self.ownerships.iter().filter(|(_, ownership)| ownership.owner == Some(node)).map(|(segment, _)| segment.clone()).collect()
+        self.ownerships
+            .iter()
+            .filter(|(_, ownership)| ownership.owner == Some(node))
+            .map(|(segment, _)| segment.clone())
+            .collect()
     }
 
-    /// Grants every unowned segment to the node that placement chooses, and plans the moves of the others.
+    /// Grants every unowned segment to the node that placement chooses, and plans the moves of the
+    /// others.
     pub(crate) fn review_placement(&mut self, effects: &mut Vec<Effect>) {
         if self.is_sessionless() {
             return self.assign_without_sessions(effects);
@@ -83,11 +92,21 @@ impl Machine {
             let choice = self.placement_decision(&segment, before, &loads).choice;
             match before.owner {
                 None => self.grant(segment.as_str(), choice, None, effects),
-                Some(owner) => self.plan_move(segment.as_str(), choice.filter(|choice| *choice != owner), effects),
+                Some(owner) => self.plan_move(
+                    segment.as_str(),
+                    choice.filter(|choice| *choice != owner),
+                    effects,
+                ),
             }
             loads.record_move(before, self.stored_ownership(segment.as_str()));
         }
-        for segment in self.ownerships.keys().filter(|segment| !self.has_segment(segment)).cloned().collect::<Vec<String>>() {
+        for segment in self
+            .ownerships
+            .keys()
+            .filter(|segment| !self.has_segment(segment))
+            .cloned()
+            .collect::<Vec<String>>()
+        {
             self.plan_move(&segment, None, effects);
         }
     }
@@ -97,43 +116,82 @@ impl Machine {
         Reply::Done
     }
 
-    /// Takes segments from an owner that has left them, and grants each to the node that placement chooses.
-    pub(crate) fn reassign_segments(&mut self, segments: Vec<String>, exit: OwnerExit, effects: &mut Vec<Effect>) {
+    /// Takes segments from an owner that has left them, and grants each to the node that placement
+    /// chooses.
+    pub(crate) fn reassign_segments(
+        &mut self,
+        segments: Vec<String>,
+        exit: OwnerExit,
+        effects: &mut Vec<Effect>,
+    ) {
         let mut loads = NodeLoads::of(self);
         for segment in segments {
             let before = self.stored_ownership(&segment);
-            let configured = self.site.segments.get_key_value(segment.as_str()).map(|(name, _)| name.clone());
-            let vacant = Ownership { owner: None, successor: None, ..before };
+            let configured = self
+                .site
+                .segments
+                .get_key_value(segment.as_str())
+                .map(|(name, _)| name.clone());
+            let vacant = Ownership {
+                owner: None,
+                successor: None,
+                ..before
+            };
             loads.record_move(before, vacant);
-            let choice = configured.and_then(|name| self.placement_decision(&name, vacant, &loads).choice);
+            let choice =
+                configured.and_then(|name| self.placement_decision(&name, vacant, &loads).choice);
             self.grant(&segment, choice, Some(exit), effects);
             loads.record_move(vacant, self.stored_ownership(&segment));
         }
     }
 
-    /// Grants a segment under the next epoch, either to a node with a live session or to no node. `exit` describes how the current owner
-    /// leaves, if there is one.
-    pub(crate) fn grant(&mut self, segment: &str, to: Option<NodeId>, exit: Option<OwnerExit>, effects: &mut Vec<Effect>) {
+    /// Grants a segment under the next epoch, either to a node with a live session or to no node.
+    /// `exit` describes how the current owner leaves, if there is one.
+    pub(crate) fn grant(
+        &mut self,
+        segment: &str,
+        to: Option<NodeId>,
+        exit: Option<OwnerExit>,
+        effects: &mut Vec<Effect>,
+    ) {
         let before = self.stored_ownership(segment);
-        let session = to.and_then(|to| self.sessions.get(&to)).filter(|session| session.alive).map_or(SessionId(0), |session| session.id);
+        let session = to
+            .and_then(|to| self.sessions.get(&to))
+            .filter(|session| session.alive)
+            .map_or(SessionId(0), |session| session.id);
         let owner = to.filter(|_| session != SessionId(0));
         if owner.is_none() && before.owner.is_none() {
             return;
         }
         let epoch = self.next_epoch(before.epoch);
         let vacancy = self.vacancy(before, exit);
-        let after = Ownership { owner, session, epoch, since: self.time, successor: None, vacancy: vacancy.filter(|_| owner.is_none()) };
+        let after = Ownership {
+            owner,
+            session,
+            epoch,
+            since: self.time,
+            successor: None,
+            vacancy: vacancy.filter(|_| owner.is_none()),
+        };
         self.check_grant(segment, before, after);
         self.ownerships.insert(segment.to_owned(), after);
         self.audit_grant(segment, before, after, vacancy);
-        effects.push(Effect::OwnershipChanged { segment: segment.to_owned() });
+        effects.push(Effect::OwnershipChanged {
+            segment: segment.to_owned(),
+        });
         self.end_quarantines(segment, effects);
         if let Some(to) = owner {
             self.begin_takeover(segment, to, vacancy);
             self.suspend_for_takeover(effects);
-            let same_process = before.owner == owner && vacancy.is_some_and(|vacancy| vacancy.cause != TakeoverCause::Restarted);
+            let same_process = before.owner == owner
+                && vacancy.is_some_and(|vacancy| vacancy.cause != TakeoverCause::Restarted);
             if !same_process {
-                self.hold_tags(segment, before.epoch, vacancy.map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause), effects);
+                self.hold_tags(
+                    segment,
+                    before.epoch,
+                    vacancy.map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause),
+                    effects,
+                );
             }
         }
         if vacancy.is_some_and(|vacancy| vacancy.cause == TakeoverCause::PoorReach) {
@@ -141,11 +199,12 @@ impl Machine {
         }
     }
 
-    /// Returns the next epoch. From feature level 2 on it is at least the number of minutes since 2020. The reason is that a device or gate
-    /// remembers the newest epoch that it saw, even if the site is lost and initialized again. If the lost site had less than one takeover
-    /// a minute, its epochs did not exceed the minute count at its last takeover, so the new site starts above them. A fence register has
-    /// 32 bits, which last 8,000 years. The epoch saturates after 2^64 changes of one segment, which takes half a million years at one per
-    /// microsecond.
+    /// Returns the next epoch. From feature level 2 on it is at least the number of minutes
+    /// since 2020. The reason is that a device or gate remembers the newest epoch that it saw, even
+    /// if the site is lost and initialized again. If the lost site had less than one takeover a
+    /// minute, its epochs did not exceed the minute count at its last takeover, so the new site
+    /// starts above them. A fence register has 32 bits, which last 8,000 years. The epoch saturates
+    /// after 2^64 changes of one segment, which takes half a million years at one per microsecond.
     fn next_epoch(&self, before: Epoch) -> Epoch {
         let next = before.next();
         if self.feature_level < FeatureLevel::Two {
@@ -154,35 +213,70 @@ impl Machine {
         next.max(self.min_epoch())
     }
 
-    /// Returns the minutes since 2020, plus a fixed offset for each previous cluster. The nodes of a previous cluster count the same
-    /// minutes, so without the offset their epochs would be higher whenever they came back.
+    /// Returns the minutes since 2020, plus a fixed offset for each previous cluster. The nodes of
+    /// a previous cluster count the same minutes, so without the offset their epochs would be
+    /// higher whenever they came back.
     pub(crate) fn min_epoch(&self) -> Epoch {
         const MINUTE_NS: u64 = 60 * 1_000_000_000;
         // Ten years, in minutes. The 32 bits of a fence register hold 800 such offsets.
         const EPOCH_OFFSET: u64 = 5_259_600;
-        let minutes = u64::try_from(self.time.0.saturating_sub(YEAR_2020.0)).unwrap_or(0) / MINUTE_NS;
-        self.previous_clusters.iter().fold(Epoch(minutes), |epoch, _| Epoch(epoch.0.saturating_add(EPOCH_OFFSET)))
+        let minutes =
+            u64::try_from(self.time.0.saturating_sub(YEAR_2020.0)).unwrap_or(0) / MINUTE_NS;
+        self.previous_clusters
+            .iter()
+            .fold(Epoch(minutes), |epoch, _| {
+                Epoch(epoch.0.saturating_add(EPOCH_OFFSET))
+            })
     }
 
-    /// Returns how the last owner left: the current owner, or an earlier one if the segment is unowned.
+    /// Returns how the last owner left: the current owner, or an earlier one if the segment is
+    /// unowned.
     fn vacancy(&self, before: Ownership, exit: Option<OwnerExit>) -> Option<Vacancy> {
         let exiting_owner = before.owner.zip(exit);
-        let vacancy =
-            exiting_owner.map(|(from, OwnerExit { cause, last_renewal })| Vacancy { from, cause, last_renewal, since: self.time });
+        let vacancy = exiting_owner.map(
+            |(
+                from,
+                OwnerExit {
+                    cause,
+                    last_renewal,
+                },
+            )| Vacancy {
+                from,
+                cause,
+                last_renewal,
+                since: self.time,
+            },
+        );
         vacancy.or(before.vacancy)
     }
 
     fn check_grant(&mut self, segment: &str, before: Ownership, after: Ownership) {
         let grows = after.epoch > before.epoch || before.epoch == Epoch::MAX;
-        self.violation_log.check(grows, Invariant::EpochGrows, self.applied, || format!("{segment}: {after:?} after {before:?}"));
-        let node = after.owner.filter(|_| after.owner != before.owner).map(|owner| self.nodes.get(&owner));
-        let configured = self.site.segments.get_key_value(segment).map(|(name, _)| name);
-        let reached = node.is_none_or(|node| node.zip(configured).is_some_and(|(node, name)| reaches(node, name)));
-        self.violation_log.check(reached, Invariant::OwnerReaches, self.applied, || format!("{segment}: {after:?} after {before:?}"));
+        self.violation_log
+            .check(grows, Invariant::EpochGrows, self.applied, || {
+                format!("{segment}: {after:?} after {before:?}")
+            });
+        let node = after
+            .owner
+            .filter(|_| after.owner != before.owner)
+            .map(|owner| self.nodes.get(&owner));
+        let configured = self
+            .site
+            .segments
+            .get_key_value(segment)
+            .map(|(name, _)| name);
+        let reached = node.is_none_or(|node| {
+            node.zip(configured)
+                .is_some_and(|(node, name)| reaches(node, name))
+        });
+        self.violation_log
+            .check(reached, Invariant::OwnerReaches, self.applied, || {
+                format!("{segment}: {after:?} after {before:?}")
+            });
     }
 
-    /// Handles an owner's release of a segment. The segment goes to the planned successor if placement still chooses that node. Otherwise
-    /// it is placed again.
+    /// Handles an owner's release of a segment. The segment goes to the planned successor if
+    /// placement still chooses that node. Otherwise it is placed again.
     pub(crate) fn release_segment(
         &mut self,
         node: NodeId,
@@ -193,17 +287,43 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         let last_renewal = self.live_session(node, session)?.last_timely_renewal();
         let before = self.require_owner(node, segment, epoch)?;
-        let configured = self.site.segments.get_key_value(segment).map(|(name, _)| name.clone());
-        let planned = configured.as_ref().map(|name| self.placement_decision(name, before, &NodeLoads::of(self)));
-        let planned = planned.filter(|decision| decision.choice == before.successor && before.successor.is_some());
+        let configured = self
+            .site
+            .segments
+            .get_key_value(segment)
+            .map(|(name, _)| name.clone());
+        let planned = configured
+            .as_ref()
+            .map(|name| self.placement_decision(name, before, &NodeLoads::of(self)));
+        let planned = planned
+            .filter(|decision| decision.choice == before.successor && before.successor.is_some());
         match planned {
             Some(PlacementDecision { choice, cause, .. }) => {
                 let cause = cause.unwrap_or(TakeoverCause::Released);
-                self.grant(segment, choice, Some(OwnerExit { cause, last_renewal }), effects);
+                self.grant(
+                    segment,
+                    choice,
+                    Some(OwnerExit {
+                        cause,
+                        last_renewal,
+                    }),
+                    effects,
+                );
             }
             None => {
-                let cause = if configured.is_some() { TakeoverCause::Released } else { TakeoverCause::SiteChanged };
-                self.reassign_segments(vec![segment.to_owned()], OwnerExit { cause, last_renewal }, effects);
+                let cause = if configured.is_some() {
+                    TakeoverCause::Released
+                } else {
+                    TakeoverCause::SiteChanged
+                };
+                self.reassign_segments(
+                    vec![segment.to_owned()],
+                    OwnerExit {
+                        cause,
+                        last_renewal,
+                    },
+                    effects,
+                );
             }
         }
         self.review_placement(effects);
@@ -214,31 +334,60 @@ impl Machine {
     ///
     /// # Errors
     /// Returns [`ErrorCode::StaleEpoch`] otherwise.
-    pub(crate) fn require_owner(&self, node: NodeId, segment: &str, epoch: Epoch) -> Result<Ownership, Rejection> {
+    pub(crate) fn require_owner(
+        &self,
+        node: NodeId,
+        segment: &str,
+        epoch: Epoch,
+    ) -> Result<Ownership, Rejection> {
         let ownership = self.stored_ownership(segment);
         if ownership.owner == Some(node) && ownership.epoch == epoch {
             return Ok(ownership);
         }
         let segment = crate::text::truncate(segment.to_owned(), 100);
         let owner = self.owner_name(ownership.owner);
-        Err(Rejection::new(ErrorCode::StaleEpoch, msg!(stale_epoch, segment, owner, ownership.epoch, node, epoch)))
+        Err(Rejection::new(
+            ErrorCode::StaleEpoch,
+            msg!(stale_epoch, segment, owner, ownership.epoch, node, epoch),
+        ))
     }
 
     /// Decides which node should own a configured segment.
-    pub(crate) fn placement_decision(&self, segment: &Name, ownership: Ownership, loads: &NodeLoads) -> PlacementDecision {
+    pub(crate) fn placement_decision(
+        &self,
+        segment: &Name,
+        ownership: Ownership,
+        loads: &NodeLoads,
+    ) -> PlacementDecision {
         decide(&self.placement_input(segment, ownership, loads))
     }
 
-    /// Returns when a node's live session was opened. From feature level 4, a session counts as just opened until its first renewal,
-    /// because only a renewal shows that the node receives the log.
+    /// Returns when a node's live session was opened. From feature level 4, a session counts as
+    /// just opened until its first renewal, because only a renewal shows that the node receives the
+    /// log.
     fn alive_since(&self, node: NodeId) -> Option<Timestamp> {
         let session = self.sessions.get(&node).filter(|session| session.alive)?;
-        Some(if session.seq == 0 && self.feature_level >= FeatureLevel::Four { self.time } else { session.opened })
+        Some(
+            if session.seq == 0 && self.feature_level >= FeatureLevel::Four {
+                self.time
+            } else {
+                session.opened
+            },
+        )
     }
 
     /// Collects the input for `placement`.
-    pub(crate) fn placement_input(&self, segment: &Name, ownership: Ownership, loads: &NodeLoads) -> PlacementInput {
-        let home = self.site.segments.get(segment).and_then(|spec| spec.home.as_ref());
+    pub(crate) fn placement_input(
+        &self,
+        segment: &Name,
+        ownership: Ownership,
+        loads: &NodeLoads,
+    ) -> PlacementInput {
+        let home = self
+            .site
+            .segments
+            .get(segment)
+            .and_then(|spec| spec.home.as_ref());
         let reports = self.reach_reports.get(segment.as_str());
         let next = ownership.successor.or(ownership.owner);
         let nodes = self.nodes.iter().map(|(id, node)| NodeView {
@@ -251,7 +400,9 @@ impl Machine {
             has_drivers: self.missing_driver(*id, segment.as_str()).is_none(),
             reach: reports.and_then(|reports| reports.get(id)).copied(),
             skips_cooldown: self.skips_cooldown(segment.as_str(), *id),
-            segments: loads.of_node(*id).saturating_sub(usize::from(next == Some(*id))),
+            segments: loads
+                .of_node(*id)
+                .saturating_sub(usize::from(next == Some(*id))),
         });
         PlacementInput {
             now: self.time,
@@ -264,16 +415,42 @@ impl Machine {
     }
 
     fn plan_move(&mut self, segment: &str, successor: Option<NodeId>, effects: &mut Vec<Effect>) {
-        if let Some(ownership) = self.ownerships.get_mut(segment).filter(|ownership| ownership.successor != successor) {
+        if let Some(ownership) = self
+            .ownerships
+            .get_mut(segment)
+            .filter(|ownership| ownership.successor != successor)
+        {
             ownership.successor = successor;
-            effects.push(Effect::OwnershipChanged { segment: segment.to_owned() });
+            effects.push(Effect::OwnershipChanged {
+                segment: segment.to_owned(),
+            });
         }
     }
 
-    fn audit_grant(&mut self, segment: &str, before: Ownership, after: Ownership, vacancy: Option<Vacancy>) {
-        let cause = vacancy.map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause).describe();
-        let detail = msg!(owner_changed, self.owner_name(before.owner), self.owner_name(after.owner), after.epoch, cause);
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "ownership", target: segment, detail, reason: "" });
+    fn audit_grant(
+        &mut self,
+        segment: &str,
+        before: Ownership,
+        after: Ownership,
+        vacancy: Option<Vacancy>,
+    ) {
+        let cause = vacancy
+            .map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause)
+            .describe();
+        let detail = msg!(
+            owner_changed,
+            self.owner_name(before.owner),
+            self.owner_name(after.owner),
+            after.epoch,
+            cause
+        );
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "ownership",
+            target: segment,
+            detail,
+            reason: "",
+        });
     }
 
     pub(crate) fn has_segment(&self, segment: &str) -> bool {
@@ -289,7 +466,10 @@ impl NodeLoads {
     pub(crate) fn of(machine: &Machine) -> Self {
         let mut loads = Self(BTreeMap::new());
         for segment in machine.site.segments.keys() {
-            loads.record_move(Ownership::default(), machine.stored_ownership(segment.as_str()));
+            loads.record_move(
+                Ownership::default(),
+                machine.stored_ownership(segment.as_str()),
+            );
         }
         loads
     }
@@ -298,8 +478,9 @@ impl NodeLoads {
         self.0.get(&node).copied().unwrap_or(0)
     }
 
-    /// Updates the counts for a change of one segment's ownership. The counts are numbers of segments, so they cannot overflow. The
-    /// arithmetic saturates because a removed segment was not counted before it is released.
+    /// Updates the counts for a change of one segment's ownership. The counts are numbers of
+    /// segments, so they cannot overflow. The arithmetic saturates because a removed segment was
+    /// not counted before it is released.
     fn record_move(&mut self, from: Ownership, to: Ownership) {
         if let Some(node) = from.successor.or(from.owner) {
             let count = self.0.entry(node).or_default();
@@ -314,5 +495,7 @@ impl NodeLoads {
 
 /// Returns whether a node is configured to reach a segment's network.
 pub(crate) fn reaches(node: &NodeInfo, segment: &Name) -> bool {
-    node.reach.iter().any(|reached| reached == "*" || reached == segment.as_str())
+    node.reach
+        .iter()
+        .any(|reached| reached == "*" || reached == segment.as_str())
 }

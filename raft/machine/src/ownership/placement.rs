@@ -1,5 +1,5 @@
-//! Decides which node should own a segment, and explains why. The decision depends only on the known state of the nodes, and has no side
-//! effects.
+//! Decides which node should own a segment, and explains why. The decision depends only on the
+//! known state of the nodes, and has no side effects.
 //!
 //! ```text
 //!   no owner                any usable node may get it; the order of preference is:
@@ -16,14 +16,17 @@
 //!   suitable = usable, not stalled, and not known to reach less than half of the devices (poor reach)
 //! ```
 //!
-//! **Why placement converges.** An owned segment moves only for the reasons above, and none of them applies to the node that it moves to.
-//! That node is suitable, so it is not removed, drained or stalled, and its reach is not poor. Failback never moves a segment that is
-//! already on its home node. A node that lost a segment because of poor reach is unsuitable until it reports otherwise, and then still
-//! waits for `failback`. Loads are considered only for segments that must move anyway, so segments do not trade places. A segment could
-//! still flap if a node's field network comes and goes, so the cooldown grows with each such move.
+//! **Why placement converges.** An owned segment moves only for the reasons above, and none of them
+//! applies to the node that it moves to. That node is suitable, so it is not removed, drained or
+//! stalled, and its reach is not poor. Failback never moves a segment that is already on its home
+//! node. A node that lost a segment because of poor reach is unsuitable until it reports otherwise,
+//! and then still waits for `failback`. Loads are considered only for segments that must move
+//! anyway, so segments do not trade places. A segment could still flap if a node's field network
+//! comes and goes, so the cooldown grows with each such move.
 //!
-//! **Time** affects the decision through `failback` and the cooldown. [`PlacementDecision::due`] is the time at which one of them will
-//! change the decision if nothing else happens, so the leader does not have to poll.
+//! **Time** affects the decision through `failback` and the cooldown. [`PlacementDecision::due`] is
+//! the time at which one of them will change the decision if nothing else happens, so the leader
+//! does not have to poll.
 //!
 //! This module does not deal with epochs, session ids or the handover itself.
 
@@ -39,7 +42,8 @@ use std::time::Duration;
 pub(crate) struct PlacementInput {
     /// The site time.
     pub(crate) now: Timestamp,
-    /// How long the home node must have been back before the segment returns to it. `None` means that the segment never returns.
+    /// How long the home node must have been back before the segment returns to it. `None` means
+    /// that the segment never returns.
     pub(crate) failback: Option<Duration>,
     /// The current owner. It is alive, but may have been removed from the site.
     pub(crate) owner: Option<NodeId>,
@@ -88,10 +92,24 @@ pub(crate) struct PlacementDecision {
 /// Decides which node should own a segment.
 pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
     let Some(owner) = input.owner else {
-        return PlacementDecision { choice: best_candidate(input.nodes.iter().filter(|node| node.is_usable())), cause: None, due: None };
+        return PlacementDecision {
+            choice: best_candidate(input.nodes.iter().filter(|node| node.is_usable())),
+            cause: None,
+            due: None,
+        };
     };
-    let keep_owner = PlacementDecision { choice: Some(owner), cause: None, due: None };
-    let move_to = |to: Option<NodeId>, cause| to.map(|to| PlacementDecision { choice: Some(to), cause: Some(cause), due: None });
+    let keep_owner = PlacementDecision {
+        choice: Some(owner),
+        cause: None,
+        due: None,
+    };
+    let move_to = |to: Option<NodeId>, cause| {
+        to.map(|to| PlacementDecision {
+            choice: Some(to),
+            cause: Some(cause),
+            due: None,
+        })
+    };
     if let Some(cause) = forced_move_cause(input, owner) {
         return move_to(suitable_successor(input, owner), cause).unwrap_or(keep_owner);
     }
@@ -104,7 +122,10 @@ pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
     if let Some((node, _)) = reach.filter(is_due) {
         return move_to(Some(node), TakeoverCause::PoorReach).unwrap_or(keep_owner);
     }
-    PlacementDecision { due: home.into_iter().chain(reach).map(|(_, due)| due).min(), ..keep_owner }
+    PlacementDecision {
+        due: home.into_iter().chain(reach).map(|(_, due)| due).min(),
+        ..keep_owner
+    }
 }
 
 impl NodeView {
@@ -123,7 +144,17 @@ impl NodeView {
 
 /// Returns the best of several nodes for a segment that needs a new owner anyway.
 fn best_candidate<'a>(nodes: impl Iterator<Item = &'a NodeView>) -> Option<NodeId> {
-    nodes.min_by_key(|node| (node.has_poor_reach(), node.is_stalled, Reverse(node.is_home), node.segments, node.id)).map(|node| node.id)
+    nodes
+        .min_by_key(|node| {
+            (
+                node.has_poor_reach(),
+                node.is_stalled,
+                Reverse(node.is_home),
+                node.segments,
+                node.id,
+            )
+        })
+        .map(|node| node.id)
 }
 
 /// Returns why the owner should give up the segment regardless of the state of the other nodes.
@@ -137,33 +168,77 @@ fn forced_move_cause(input: &PlacementInput, owner: NodeId) -> Option<TakeoverCa
     }
 }
 
-/// Returns the successor of an owner that must leave. An earlier choice is kept, because the owner may already be releasing the segment.
+/// Returns the successor of an owner that must leave. An earlier choice is kept, because the owner
+/// may already be releasing the segment.
 fn suitable_successor(input: &PlacementInput, owner: NodeId) -> Option<NodeId> {
-    let suitable = || input.nodes.iter().filter(|node| node.id != owner && node.is_suitable());
-    suitable().find(|node| Some(node.id) == input.successor).map(|node| node.id).or_else(|| best_candidate(suitable()))
+    let suitable = || {
+        input
+            .nodes
+            .iter()
+            .filter(|node| node.id != owner && node.is_suitable())
+    };
+    suitable()
+        .find(|node| Some(node.id) == input.successor)
+        .map(|node| node.id)
+        .or_else(|| best_candidate(suitable()))
 }
 
-/// Returns the home node to which the segment should return, and when. The node must have been alive, without poor reach, for `failback`.
+/// Returns the home node to which the segment should return, and when. The node must have been
+/// alive, without poor reach, for `failback`.
 fn home_return(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timestamp)> {
-    let home = input.nodes.iter().find(|node| node.is_home && node.id != owner && node.is_suitable())?;
-    let since = home.alive_since?.max(home.reach.map_or(home.alive_since?, |report| report.since));
+    let home = input
+        .nodes
+        .iter()
+        .find(|node| node.is_home && node.id != owner && node.is_suitable())?;
+    let since = home
+        .alive_since?
+        .max(home.reach.map_or(home.alive_since?, |report| report.since));
     Some((home.id, since.saturating_add(input.failback?)))
 }
 
-/// Returns a node that reaches clearly more devices than an owner with poor reach, and the time from which the segment may move to it.
+/// Returns a node that reaches clearly more devices than an owner with poor reach, and the time
+/// from which the segment may move to it.
 fn better_reach(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timestamp)> {
-    let owner_report = input.nodes.iter().find(|node| node.id == owner)?.reach.filter(ReachReport::is_poor)?;
+    let owner_report = input
+        .nodes
+        .iter()
+        .find(|node| node.id == owner)?
+        .reach
+        .filter(ReachReport::is_poor)?;
     let better_nodes = || {
-        let others = input.nodes.iter().filter(|node| node.id != owner && node.is_suitable());
-        // A report from before the owner lost its devices does not show whether this node still reaches them.
-        others.filter(|node| node.reach.is_some_and(|report| report.at >= owner_report.at && report.is_clearly_better_than(&owner_report)))
+        let others = input
+            .nodes
+            .iter()
+            .filter(|node| node.id != owner && node.is_suitable());
+        // A report from before the owner lost its devices does not show whether this node still
+        // reaches them.
+        others.filter(|node| {
+            node.reach.is_some_and(|report| {
+                report.at >= owner_report.at && report.is_clearly_better_than(&owner_report)
+            })
+        })
     };
     let chosen = better_nodes().find(|node| Some(node.id) == input.successor);
     let reached = |node: &NodeView| node.reach.map_or(0, |report| report.reached);
     let must_wait = |node: &NodeView| !node.skips_cooldown && input.cooldown_until > input.now;
-    let rank = |node: &&NodeView| (must_wait(node), Reverse(node.is_home), Reverse(reached(node)), node.segments, node.id);
+    let rank = |node: &&NodeView| {
+        (
+            must_wait(node),
+            Reverse(node.is_home),
+            Reverse(reached(node)),
+            node.segments,
+            node.id,
+        )
+    };
     let node = chosen.or_else(|| better_nodes().min_by_key(rank))?;
-    Some((node.id, if node.skips_cooldown { input.now } else { input.cooldown_until }))
+    Some((
+        node.id,
+        if node.skips_cooldown {
+            input.now
+        } else {
+            input.cooldown_until
+        },
+    ))
 }
 
 /// The placement decision for a segment, with the reason for or against each node.
@@ -260,28 +335,43 @@ impl Argument for PlacementReason {
 
 /// Returns every node as a candidate, with its deciding reason.
 pub(crate) fn candidates(input: &PlacementInput) -> Vec<Candidate> {
-    input.nodes.iter().map(|node| Candidate { node: node.id, eligible: node.is_usable(), reason: candidate_reason(input, node) }).collect()
+    input
+        .nodes
+        .iter()
+        .map(|node| Candidate {
+            node: node.id,
+            eligible: node.is_usable(),
+            reason: candidate_reason(input, node),
+        })
+        .collect()
 }
 
 fn candidate_reason(input: &PlacementInput, node: &NodeView) -> PlacementReason {
     let reaches_more = || {
         let (better, from) = better_reach(input, input.owner?)?;
-        node.reach.filter(|_| better == node.id).map(|report| PlacementReason::ReachesMore {
-            reached: report.reached,
-            total: report.total,
-            from,
-        })
+        node.reach
+            .filter(|_| better == node.id)
+            .map(|report| PlacementReason::ReachesMore {
+                reached: report.reached,
+                total: report.total,
+                from,
+            })
     };
     match node.reach {
         _ if node.alive_since.is_none() => PlacementReason::NotAlive,
         _ if !node.in_reach => PlacementReason::DoesNotReach,
         _ if !node.has_drivers => PlacementReason::LacksDriver,
         _ if node.draining => PlacementReason::Draining,
-        Some(report) if report.is_poor() => PlacementReason::PoorReach { reached: report.reached, total: report.total },
+        Some(report) if report.is_poor() => PlacementReason::PoorReach {
+            reached: report.reached,
+            total: report.total,
+        },
         _ if node.is_stalled => PlacementReason::Stalled,
         _ if input.owner == Some(node.id) => PlacementReason::Owner,
         _ if node.is_home => home_reason(input),
-        _ => reaches_more().unwrap_or(PlacementReason::Available { segments: node.segments }),
+        _ => reaches_more().unwrap_or(PlacementReason::Available {
+            segments: node.segments,
+        }),
     }
 }
 

@@ -1,6 +1,7 @@
 use super::*;
 
-/// Builds four nodes that have been alive since 100 s, reach the segment and own nothing. Node 3 is the home. The time is 1000 s.
+/// Builds four nodes that have been alive since 100 s, reach the segment and own nothing. Node 3 is
+/// the home. The time is 1000 s.
 fn placement_input(change: impl FnOnce(&mut PlacementInput)) -> PlacementInput {
     let node = |id| NodeView {
         id,
@@ -31,93 +32,244 @@ const fn at(seconds: i64) -> Timestamp {
 }
 
 fn report(reached: u32, total: u32, seconds: i64) -> Option<ReachReport> {
-    Some(ReachReport { reached, total, at: at(seconds), since: at(seconds) })
+    Some(ReachReport {
+        reached,
+        total,
+        at: at(seconds),
+        since: at(seconds),
+    })
 }
 
 fn node(input: &mut PlacementInput, id: NodeId) -> &mut NodeView {
-    input.nodes.iter_mut().find(|node| node.id == id).expect("a node")
+    input
+        .nodes
+        .iter_mut()
+        .find(|node| node.id == id)
+        .expect("a node")
 }
 
-fn check(change: impl FnOnce(&mut PlacementInput), choice: Option<NodeId>, cause: Option<TakeoverCause>, due: Option<Timestamp>) {
+fn check(
+    change: impl FnOnce(&mut PlacementInput),
+    choice: Option<NodeId>,
+    cause: Option<TakeoverCause>,
+    due: Option<Timestamp>,
+) {
     let input = placement_input(change);
-    assert_eq!(decide(&input), PlacementDecision { choice, cause, due }, "{input:?}");
+    assert_eq!(
+        decide(&input),
+        PlacementDecision { choice, cause, due },
+        "{input:?}"
+    );
 }
 
 #[test]
 fn unowned_segment_prefers_home_then_lowest_load_then_smallest_id() {
     check(|_| {}, Some(NodeId(3)), None, None);
-    check(|v| node(v, NodeId(3)).alive_since = None, Some(NodeId(1)), None, None);
-    check(|v| (node(v, NodeId(3)).draining, node(v, NodeId(1)).segments) = (true, 1), Some(NodeId(2)), None, None);
-    check(|v| v.nodes.iter_mut().for_each(|node| node.in_reach = node.id == NodeId(4)), Some(NodeId(4)), None, None);
-    check(|v| v.nodes.iter_mut().for_each(|node| node.alive_since = None), None, None, None);
+    check(
+        |v| node(v, NodeId(3)).alive_since = None,
+        Some(NodeId(1)),
+        None,
+        None,
+    );
+    check(
+        |v| (node(v, NodeId(3)).draining, node(v, NodeId(1)).segments) = (true, 1),
+        Some(NodeId(2)),
+        None,
+        None,
+    );
+    check(
+        |v| {
+            v.nodes
+                .iter_mut()
+                .for_each(|node| node.in_reach = node.id == NodeId(4))
+        },
+        Some(NodeId(4)),
+        None,
+        None,
+    );
+    check(
+        |v| v.nodes.iter_mut().for_each(|node| node.alive_since = None),
+        None,
+        None,
+        None,
+    );
     check(|v| v.nodes.clear(), None, None, None);
 }
 
 #[test]
 fn node_with_poor_reach_is_the_last_choice_for_an_unowned_segment() {
-    check(|v| node(v, NodeId(3)).reach = report(1, 4, 900), Some(NodeId(1)), None, None);
-    check(|v| v.nodes.iter_mut().for_each(|node| node.reach = report(1, 4, 900)), Some(NodeId(3)), None, None);
-    check(|v| node(v, NodeId(3)).reach = report(2, 4, 900), Some(NodeId(3)), None, None);
+    check(
+        |v| node(v, NodeId(3)).reach = report(1, 4, 900),
+        Some(NodeId(1)),
+        None,
+        None,
+    );
+    check(
+        |v| {
+            v.nodes
+                .iter_mut()
+                .for_each(|node| node.reach = report(1, 4, 900))
+        },
+        Some(NodeId(3)),
+        None,
+        None,
+    );
+    check(
+        |v| node(v, NodeId(3)).reach = report(2, 4, 900),
+        Some(NodeId(3)),
+        None,
+        None,
+    );
 }
 
 #[test]
 fn owner_is_not_replaced_for_load_or_without_a_better_report() {
     check(
-        |v| (v.owner, node(v, NodeId(1)).segments, node(v, NodeId(3)).is_home) = (Some(NodeId(1)), 9, false),
+        |v| {
+            (
+                v.owner,
+                node(v, NodeId(1)).segments,
+                node(v, NodeId(3)).is_home,
+            ) = (Some(NodeId(1)), 9, false)
+        },
         Some(NodeId(1)),
         None,
         None,
     );
-    check(|v| (v.owner, node(v, NodeId(3)).reach) = (Some(NodeId(3)), report(1, 4, 900)), Some(NodeId(3)), None, None);
+    check(
+        |v| (v.owner, node(v, NodeId(3)).reach) = (Some(NodeId(3)), report(1, 4, 900)),
+        Some(NodeId(3)),
+        None,
+        None,
+    );
 }
 
 #[test]
 fn segment_returns_home_after_the_failback_time() {
     let home_return = Some(TakeoverCause::HomeReturn);
-    check(|v| v.owner = Some(NodeId(1)), Some(NodeId(3)), home_return, None);
-    check(|v| (v.owner, node(v, NodeId(3)).alive_since) = (Some(NodeId(1)), Some(at(980))), Some(NodeId(1)), None, Some(at(1_010)));
-    check(|v| (v.owner, node(v, NodeId(3)).alive_since) = (Some(NodeId(1)), Some(at(970))), Some(NodeId(3)), home_return, None);
-    check(|v| (v.owner, node(v, NodeId(3)).reach) = (Some(NodeId(1)), report(4, 4, 990)), Some(NodeId(1)), None, Some(at(1_020)));
-    check(|v| (v.owner, node(v, NodeId(3)).reach) = (Some(NodeId(1)), report(1, 4, 900)), Some(NodeId(1)), None, None);
-    check(|v| (v.owner, node(v, NodeId(3)).draining) = (Some(NodeId(1)), true), Some(NodeId(1)), None, None);
-    check(|v| (v.owner, v.failback) = (Some(NodeId(1)), None), Some(NodeId(1)), None, None);
+    check(
+        |v| v.owner = Some(NodeId(1)),
+        Some(NodeId(3)),
+        home_return,
+        None,
+    );
+    check(
+        |v| (v.owner, node(v, NodeId(3)).alive_since) = (Some(NodeId(1)), Some(at(980))),
+        Some(NodeId(1)),
+        None,
+        Some(at(1_010)),
+    );
+    check(
+        |v| (v.owner, node(v, NodeId(3)).alive_since) = (Some(NodeId(1)), Some(at(970))),
+        Some(NodeId(3)),
+        home_return,
+        None,
+    );
+    check(
+        |v| (v.owner, node(v, NodeId(3)).reach) = (Some(NodeId(1)), report(4, 4, 990)),
+        Some(NodeId(1)),
+        None,
+        Some(at(1_020)),
+    );
+    check(
+        |v| (v.owner, node(v, NodeId(3)).reach) = (Some(NodeId(1)), report(1, 4, 900)),
+        Some(NodeId(1)),
+        None,
+        None,
+    );
+    check(
+        |v| (v.owner, node(v, NodeId(3)).draining) = (Some(NodeId(1)), true),
+        Some(NodeId(1)),
+        None,
+        None,
+    );
+    check(
+        |v| (v.owner, v.failback) = (Some(NodeId(1)), None),
+        Some(NodeId(1)),
+        None,
+        None,
+    );
 }
 
 #[test]
 fn stalled_node_owns_a_segment_only_if_no_other_node_can() {
-    let all_stalled = |v: &mut PlacementInput| v.nodes.iter_mut().for_each(|node| node.is_stalled = true);
-    check(|v| (v.owner, node(v, NodeId(3)).is_stalled) = (Some(NodeId(3)), true), Some(NodeId(1)), Some(TakeoverCause::Stalled), None);
-    check(|v| (v.owner, node(v, NodeId(3)).is_stalled) = (Some(NodeId(1)), true), Some(NodeId(1)), None, None);
-    check(|v| node(v, NodeId(3)).is_stalled = true, Some(NodeId(1)), None, None);
+    let all_stalled =
+        |v: &mut PlacementInput| v.nodes.iter_mut().for_each(|node| node.is_stalled = true);
+    check(
+        |v| (v.owner, node(v, NodeId(3)).is_stalled) = (Some(NodeId(3)), true),
+        Some(NodeId(1)),
+        Some(TakeoverCause::Stalled),
+        None,
+    );
+    check(
+        |v| (v.owner, node(v, NodeId(3)).is_stalled) = (Some(NodeId(1)), true),
+        Some(NodeId(1)),
+        None,
+        None,
+    );
+    check(
+        |v| node(v, NodeId(3)).is_stalled = true,
+        Some(NodeId(1)),
+        None,
+        None,
+    );
     check(all_stalled, Some(NodeId(3)), None, None);
-    check(|v| (v.owner, ()) = (Some(NodeId(2)), all_stalled(v)), Some(NodeId(2)), None, None);
+    check(
+        |v| (v.owner, ()) = (Some(NodeId(2)), all_stalled(v)),
+        Some(NodeId(2)),
+        None,
+        None,
+    );
 }
 
 #[test]
 fn forced_move_needs_a_suitable_successor() {
-    check(|v| (v.owner, node(v, NodeId(1)).draining) = (Some(NodeId(1)), true), Some(NodeId(3)), Some(TakeoverCause::Drained), None);
+    check(
+        |v| (v.owner, node(v, NodeId(1)).draining) = (Some(NodeId(1)), true),
+        Some(NodeId(3)),
+        Some(TakeoverCause::Drained),
+        None,
+    );
     check(
         |v| (v.owner, node(v, NodeId(1)).has_drivers) = (Some(NodeId(1)), false),
         Some(NodeId(3)),
         Some(TakeoverCause::SiteChanged),
         None,
     );
-    check(|v| (v.owner, node(v, NodeId(1)).in_reach) = (Some(NodeId(1)), false), Some(NodeId(3)), Some(TakeoverCause::SiteChanged), None);
-    check(|v| v.owner = Some(NodeId(9)), Some(NodeId(3)), Some(TakeoverCause::NodeRemoved), None);
+    check(
+        |v| (v.owner, node(v, NodeId(1)).in_reach) = (Some(NodeId(1)), false),
+        Some(NodeId(3)),
+        Some(TakeoverCause::SiteChanged),
+        None,
+    );
+    check(
+        |v| v.owner = Some(NodeId(9)),
+        Some(NodeId(3)),
+        Some(TakeoverCause::NodeRemoved),
+        None,
+    );
     let all_poor = |v: &mut PlacementInput| {
-        v.nodes.iter_mut().for_each(|node| node.reach = report(0, 4, 900));
+        v.nodes
+            .iter_mut()
+            .for_each(|node| node.reach = report(0, 4, 900));
         (v.owner, node(v, NodeId(1)).draining) = (Some(NodeId(1)), true);
     };
     check(all_poor, Some(NodeId(1)), None, None);
     // The planned successor is kept while it is suitable, although another node has a lower load.
     check(
-        |v| (v.owner, v.successor, node(v, NodeId(4)).segments) = (Some(NodeId(9)), Some(NodeId(4)), 5),
+        |v| {
+            (v.owner, v.successor, node(v, NodeId(4)).segments) =
+                (Some(NodeId(9)), Some(NodeId(4)), 5)
+        },
         Some(NodeId(4)),
         Some(TakeoverCause::NodeRemoved),
         None,
     );
     check(
-        |v| (v.owner, v.successor, node(v, NodeId(4)).draining) = (Some(NodeId(9)), Some(NodeId(4)), true),
+        |v| {
+            (v.owner, v.successor, node(v, NodeId(4)).draining) =
+                (Some(NodeId(9)), Some(NodeId(4)), true)
+        },
         Some(NodeId(3)),
         Some(TakeoverCause::NodeRemoved),
         None,
@@ -138,38 +290,74 @@ fn with_poor_owner(change: impl FnOnce(&mut PlacementInput)) -> impl FnOnce(&mut
 fn poor_reach_moves_a_segment_only_to_a_clearly_better_node() {
     let poor_reach = Some(TakeoverCause::PoorReach);
     check(with_poor_owner(|_| {}), Some(NodeId(1)), None, None);
-    check(with_poor_owner(|v| node(v, NodeId(2)).reach = report(2, 4, 901)), Some(NodeId(2)), poor_reach, None);
-    check(with_poor_owner(|v| node(v, NodeId(2)).reach = report(1, 4, 901)), Some(NodeId(1)), None, None);
-    check(with_poor_owner(|v| node(v, NodeId(2)).reach = report(4, 4, 899)), Some(NodeId(1)), None, None);
     check(
-        with_poor_owner(|v| (node(v, NodeId(2)).reach, node(v, NodeId(2)).draining) = (report(4, 4, 901), true)),
+        with_poor_owner(|v| node(v, NodeId(2)).reach = report(2, 4, 901)),
+        Some(NodeId(2)),
+        poor_reach,
+        None,
+    );
+    check(
+        with_poor_owner(|v| node(v, NodeId(2)).reach = report(1, 4, 901)),
         Some(NodeId(1)),
         None,
         None,
     );
     check(
-        with_poor_owner(|v| (node(v, NodeId(1)).reach, node(v, NodeId(2)).reach) = (report(2, 4, 900), report(4, 4, 901))),
+        with_poor_owner(|v| node(v, NodeId(2)).reach = report(4, 4, 899)),
         Some(NodeId(1)),
         None,
         None,
     );
     check(
-        with_poor_owner(|v| (node(v, NodeId(2)).reach, node(v, NodeId(4)).reach) = (report(3, 4, 901), report(4, 4, 901))),
+        with_poor_owner(|v| {
+            (node(v, NodeId(2)).reach, node(v, NodeId(2)).draining) = (report(4, 4, 901), true)
+        }),
+        Some(NodeId(1)),
+        None,
+        None,
+    );
+    check(
+        with_poor_owner(|v| {
+            (node(v, NodeId(1)).reach, node(v, NodeId(2)).reach) =
+                (report(2, 4, 900), report(4, 4, 901))
+        }),
+        Some(NodeId(1)),
+        None,
+        None,
+    );
+    check(
+        with_poor_owner(|v| {
+            (node(v, NodeId(2)).reach, node(v, NodeId(4)).reach) =
+                (report(3, 4, 901), report(4, 4, 901))
+        }),
         Some(NodeId(4)),
         poor_reach,
         None,
     );
     let chosen = |v: &mut PlacementInput| {
-        (node(v, NodeId(2)).reach, node(v, NodeId(4)).reach, v.successor) = (report(3, 4, 901), report(4, 4, 901), Some(NodeId(2)))
+        (
+            node(v, NodeId(2)).reach,
+            node(v, NodeId(4)).reach,
+            v.successor,
+        ) = (report(3, 4, 901), report(4, 4, 901), Some(NodeId(2)))
     };
     check(with_poor_owner(chosen), Some(NodeId(2)), poor_reach, None);
 }
 
 #[test]
 fn cooldown_delays_the_next_move_for_poor_reach() {
-    let with_cooldown = |seconds| with_poor_owner(move |v| (node(v, NodeId(2)).reach, v.cooldown_until) = (report(4, 4, 901), at(seconds)));
+    let with_cooldown = |seconds| {
+        with_poor_owner(move |v| {
+            (node(v, NodeId(2)).reach, v.cooldown_until) = (report(4, 4, 901), at(seconds))
+        })
+    };
     check(with_cooldown(1_005), Some(NodeId(1)), None, Some(at(1_005)));
-    check(with_cooldown(1_000), Some(NodeId(2)), Some(TakeoverCause::PoorReach), None);
+    check(
+        with_cooldown(1_000),
+        Some(NodeId(2)),
+        Some(TakeoverCause::PoorReach),
+        None,
+    );
     // The earlier of the two times is due.
     check(
         |v| {
@@ -185,26 +373,78 @@ fn cooldown_delays_the_next_move_for_poor_reach() {
 #[test]
 fn each_candidate_gets_the_expected_reason() {
     let reason_of = |change: fn(&mut PlacementInput), id: NodeId| {
-        let found = candidates(&placement_input(change)).into_iter().find(|candidate| candidate.node == id).expect("a candidate");
+        let found = candidates(&placement_input(change))
+            .into_iter()
+            .find(|candidate| candidate.node == id)
+            .expect("a candidate");
         (found.eligible, found.reason)
     };
-    assert_eq!(reason_of(|v| node(v, NodeId(1)).alive_since = None, NodeId(1)), (false, PlacementReason::NotAlive));
-    assert_eq!(reason_of(|v| node(v, NodeId(1)).in_reach = false, NodeId(1)), (false, PlacementReason::DoesNotReach));
-    assert_eq!(reason_of(|v| node(v, NodeId(1)).has_drivers = false, NodeId(1)), (false, PlacementReason::LacksDriver));
-    assert_eq!(reason_of(|v| node(v, NodeId(1)).draining = true, NodeId(1)), (false, PlacementReason::Draining));
+    assert_eq!(
+        reason_of(|v| node(v, NodeId(1)).alive_since = None, NodeId(1)),
+        (false, PlacementReason::NotAlive)
+    );
+    assert_eq!(
+        reason_of(|v| node(v, NodeId(1)).in_reach = false, NodeId(1)),
+        (false, PlacementReason::DoesNotReach)
+    );
+    assert_eq!(
+        reason_of(|v| node(v, NodeId(1)).has_drivers = false, NodeId(1)),
+        (false, PlacementReason::LacksDriver)
+    );
+    assert_eq!(
+        reason_of(|v| node(v, NodeId(1)).draining = true, NodeId(1)),
+        (false, PlacementReason::Draining)
+    );
     assert_eq!(
         reason_of(|v| node(v, NodeId(1)).reach = report(1, 4, 0), NodeId(1)),
-        (true, PlacementReason::PoorReach { reached: 1, total: 4 })
+        (
+            true,
+            PlacementReason::PoorReach {
+                reached: 1,
+                total: 4
+            }
+        )
     );
-    assert_eq!(reason_of(|v| v.owner = Some(NodeId(1)), NodeId(1)), (true, PlacementReason::Owner));
-    assert_eq!(reason_of(|_| {}, NodeId(3)), (true, PlacementReason::Home));
-    assert_eq!(reason_of(|v| v.owner = Some(NodeId(1)), NodeId(3)), (true, PlacementReason::Home));
     assert_eq!(
-        reason_of(|v| (v.owner, node(v, NodeId(3)).alive_since) = (Some(NodeId(1)), Some(at(990))), NodeId(3)),
+        reason_of(|v| v.owner = Some(NodeId(1)), NodeId(1)),
+        (true, PlacementReason::Owner)
+    );
+    assert_eq!(reason_of(|_| {}, NodeId(3)), (true, PlacementReason::Home));
+    assert_eq!(
+        reason_of(|v| v.owner = Some(NodeId(1)), NodeId(3)),
+        (true, PlacementReason::Home)
+    );
+    assert_eq!(
+        reason_of(
+            |v| (v.owner, node(v, NodeId(3)).alive_since) = (Some(NodeId(1)), Some(at(990))),
+            NodeId(3)
+        ),
         (true, PlacementReason::FailbackPending { until: at(1_020) })
     );
-    assert_eq!(reason_of(|v| (v.owner, v.failback) = (Some(NodeId(1)), None), NodeId(3)), (true, PlacementReason::FailbackOff));
-    assert_eq!(reason_of(|v| node(v, NodeId(2)).segments = 5, NodeId(2)), (true, PlacementReason::Available { segments: 5 }));
-    let more = reason_of(|v| with_poor_owner(|v| node(v, NodeId(2)).reach = report(4, 4, 901))(v), NodeId(2));
-    assert_eq!(more, (true, PlacementReason::ReachesMore { reached: 4, total: 4, from: at(0) }));
+    assert_eq!(
+        reason_of(
+            |v| (v.owner, v.failback) = (Some(NodeId(1)), None),
+            NodeId(3)
+        ),
+        (true, PlacementReason::FailbackOff)
+    );
+    assert_eq!(
+        reason_of(|v| node(v, NodeId(2)).segments = 5, NodeId(2)),
+        (true, PlacementReason::Available { segments: 5 })
+    );
+    let more = reason_of(
+        |v| with_poor_owner(|v| node(v, NodeId(2)).reach = report(4, 4, 901))(v),
+        NodeId(2),
+    );
+    assert_eq!(
+        more,
+        (
+            true,
+            PlacementReason::ReachesMore {
+                reached: 4,
+                total: 4,
+                from: at(0)
+            }
+        )
+    );
 }

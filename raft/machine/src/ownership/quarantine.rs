@@ -1,7 +1,7 @@
 //! Quarantine: devices that their owner has stopped using because their driver failed too often.
 //!
-//! The owner decides on a quarantine, which is valid under that owner's epoch. Another owner, or the same node after a restart, tries the
-//! device again.
+//! The owner decides on a quarantine, which is valid under that owner's epoch. Another owner, or
+//! the same node after a restart, tries the device again.
 
 use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
@@ -20,18 +20,35 @@ impl Machine {
         reason: Option<String>,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let segment = self.site.devices.get(&device).map(|spec| spec.segment.clone());
-        let segment = segment.ok_or_else(|| Rejection::new(ErrorCode::BadRequest, msg!(unknown_device, device)))?;
+        let segment = self
+            .site
+            .devices
+            .get(&device)
+            .map(|spec| spec.segment.clone());
+        let segment = segment
+            .ok_or_else(|| Rejection::new(ErrorCode::BadRequest, msg!(unknown_device, device)))?;
         self.require_owner(node, segment.as_str(), epoch)?;
         let reason = reason.map(|reason| truncate(reason, MESSAGE_LEN_MAX));
-        let current_reason = self.quarantined.get(&device).map(|quarantine| &quarantine.reason);
+        let current_reason = self
+            .quarantined
+            .get(&device)
+            .map(|quarantine| &quarantine.reason);
         if current_reason == reason.as_ref() {
             return Ok(Reply::Done);
         }
         match reason {
             Some(reason) => {
                 self.audit_quarantine(&device, msg!(quarantined, reason));
-                self.quarantined.insert(device.clone(), Quarantine { node, epoch, since: self.time, reason, segment });
+                self.quarantined.insert(
+                    device.clone(),
+                    Quarantine {
+                        node,
+                        epoch,
+                        since: self.time,
+                        reason,
+                        segment,
+                    },
+                );
             }
             None => {
                 self.audit_quarantine(&device, msg!(quarantine_released));
@@ -44,19 +61,29 @@ impl Machine {
 
     /// Ends the quarantines of a segment after a new grant.
     pub(crate) fn end_quarantines(&mut self, segment: &str, effects: &mut Vec<Effect>) {
-        let in_segment = self.quarantined.iter().filter(|(_, quarantine)| quarantine.segment.as_str() == segment);
-        for device in in_segment.map(|(device, _)| device.clone()).collect::<Vec<_>>() {
+        let in_segment = self
+            .quarantined
+            .iter()
+            .filter(|(_, quarantine)| quarantine.segment.as_str() == segment);
+        for device in in_segment
+            .map(|(device, _)| device.clone())
+            .collect::<Vec<_>>()
+        {
             self.quarantined.remove(&device);
             self.audit_quarantine(&device, msg!(quarantine_ended_by_takeover, segment));
             effects.push(Effect::DeviceChanged { device });
         }
     }
 
-    /// Describes how to end the quarantine of a device. Returns `None` if the device is not quarantined.
+    /// Describes how to end the quarantine of a device. Returns `None` if the device is not
+    /// quarantined.
     #[must_use]
     pub fn quarantine_remedy(&self, device: &str) -> Option<String> {
         let Quarantine { node, segment, .. } = self.quarantined.get(device)?;
-        let (node, bus) = (self.node_name(*node), DeviceSpec::bus_name(&self.site.devices.get(device)?.address));
+        let (node, bus) = (
+            self.node_name(*node),
+            DeviceSpec::bus_name(&self.site.devices.get(device)?.address),
+        );
         Some(format!(
             "Find the cause with `labkeeper tree {node}`, and fix it. \
              Then run `labkeeper tree release {node}/ownership/segments/{segment}/{bus}`. \
@@ -65,6 +92,12 @@ impl Machine {
     }
 
     fn audit_quarantine(&mut self, device: &Name, detail: Message) {
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "quarantine", target: device.as_str(), detail, reason: "" });
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "quarantine",
+            target: device.as_str(),
+            detail,
+            reason: "",
+        });
     }
 }

@@ -5,12 +5,14 @@
 //!                                                                            none is clearly better: probe again every 5 s
 //! ```
 //!
-//! A node's report stays valid until its next report, also across restarts. A restart therefore does not give a segment back to a node that
-//! could not reach it. Nodes also check their paths without being asked, and report when the result changes.
+//! A node's report stays valid until its next report, also across restarts. A restart therefore
+//! does not give a segment back to a node that could not reach it. Nodes also check their paths
+//! without being asked, and report when the result changes.
 //!
-//! **No flapping.** A segment that moved because of poor reach stays for a *cooldown*. The cooldown doubles with each such move, and is
-//! reset after a long time without one. From feature level 4 on, it delays only a return to a node that has recently lost the segment
-//! for this reason. `placement` decides whether a report is good enough for a move.
+//! **No flapping.** A segment that moved because of poor reach stays for a *cooldown*. The cooldown
+//! doubles with each such move, and is reset after a long time without one. From feature level 4
+//! on, it delays only a return to a node that has recently lost the segment for this reason.
+//! `placement` decides whether a report is good enough for a move.
 //!
 //! The probing itself is done elsewhere.
 
@@ -21,14 +23,17 @@ use crate::{FeatureLevel, Machine};
 use labkeeper_model::{Epoch, ErrorCode, NodeId, SessionId, Timestamp, msg};
 use std::time::Duration;
 
-/// Cooldown after the first move. It is about four times as long as a move takes, so a segment is controlled for most of the time.
+/// Cooldown after the first move. It is about four times as long as a move takes, so a segment is
+/// controlled for most of the time.
 pub(crate) const COOLDOWN_MIN: Duration = Duration::from_secs(10);
-/// Maximum cooldown, reached from 10 s at the fifth doubling. From then on, a flapping field network causes twelve moves an hour.
+/// Maximum cooldown, reached from 10 s at the fifth doubling. From then on, a flapping field
+/// network causes twelve moves an hour.
 pub(crate) const COOLDOWN_MAX: Duration = Duration::from_secs(300);
-/// After this long without a move, the cooldown is reset to its minimum. It is twice the maximum cooldown, so that a segment that moves as
-/// often as it may does not count as stable.
+/// After this long without a move, the cooldown is reset to its minimum. It is twice the maximum
+/// cooldown, so that a segment that moves as often as it may does not count as stable.
 const COOLDOWN_RESET_AFTER: Duration = Duration::from_secs(600);
-/// How often a node is asked to probe again. It repeats only a good result, so that a move after a cooldown has a recent reason.
+/// How often a node is asked to probe again. It repeats only a good result, so that a move after a
+/// cooldown has a recent reason.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node's reach report for a segment, as it arrives in the log.
@@ -42,22 +47,38 @@ pub(crate) struct ReachUpdate<'a> {
 }
 
 impl Machine {
-    pub(crate) fn report_reach(&mut self, update: &ReachUpdate<'_>, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn report_reach(
+        &mut self,
+        update: &ReachUpdate<'_>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         let Session { .. } = self.live_session(update.node, update.session)?;
         if let Some(epoch) = update.epoch {
             self.require_owner(update.node, update.segment, epoch)?;
         }
         if !self.has_segment(update.segment) || !self.nodes.contains_key(&update.node) {
             let segment = crate::text::truncate(update.segment.to_owned(), 100);
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(unknown_segment_or_node, segment, update.node)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(unknown_segment_or_node, segment, update.node),
+            ));
         }
         let ownership = self.stored_ownership(update.segment);
-        let mut report = ReachReport { reached: update.reached.min(update.total), total: update.total, at: self.time, since: self.time };
-        // A report without an epoch is the result of a path check, possibly from before the grant. A check does not show every fault.
-        // It therefore only replaces the owner's poor report, and gets the time of the grant so that it does not confirm the owner.
+        let mut report = ReachReport {
+            reached: update.reached.min(update.total),
+            total: update.total,
+            at: self.time,
+            since: self.time,
+        };
+        // A report without an epoch is the result of a path check, possibly from before the grant.
+        // A check does not show every fault. It therefore only replaces the owner's poor report,
+        // and gets the time of the grant so that it does not confirm the owner.
         let is_path_check = update.epoch.is_none() && ownership.owner == Some(update.node);
         if is_path_check && !report.is_poor() && self.feature_level() >= FeatureLevel::Four {
-            if self.reach_report(update.segment, update.node).is_none_or(|before| !before.is_poor()) {
+            if self
+                .reach_report(update.segment, update.node)
+                .is_none_or(|before| !before.is_poor())
+            {
                 return Ok(Reply::Done);
             }
             report.at = ownership.since;
@@ -74,65 +95,124 @@ impl Machine {
         self.reach_reports.get(segment)?.get(&node).copied()
     }
 
-    /// Returns whether a node's last report is of good reach, and is newer than `time`. The commands of one batch share their time,
-    /// so a report with the time of a grant may precede it.
-    pub(crate) fn has_good_reach_since(&self, segment: &str, node: NodeId, time: Timestamp) -> bool {
-        self.reach_report(segment, node).is_some_and(|report| !report.is_poor() && report.at > time)
+    /// Returns whether a node's last report is of good reach, and is newer than `time`. The
+    /// commands of one batch share their time, so a report with the time of a grant may precede it.
+    pub(crate) fn has_good_reach_since(
+        &self,
+        segment: &str,
+        node: NodeId,
+        time: Timestamp,
+    ) -> bool {
+        self.reach_report(segment, node)
+            .is_some_and(|report| !report.is_poor() && report.at > time)
     }
 
     /// Stores how many devices of a segment a node reaches.
-    pub(crate) fn store_reach_report(&mut self, segment: &str, node: NodeId, mut report: ReachReport, effects: &mut Vec<Effect>) {
+    pub(crate) fn store_reach_report(
+        &mut self,
+        segment: &str,
+        node: NodeId,
+        mut report: ReachReport,
+        effects: &mut Vec<Effect>,
+    ) {
         let reports = self.reach_reports.entry(segment.to_owned()).or_default();
-        if let Some(before) = reports.get(&node).filter(|before| before.is_poor() == report.is_poor()) {
+        if let Some(before) = reports
+            .get(&node)
+            .filter(|before| before.is_poor() == report.is_poor())
+        {
             report.since = before.since;
         }
         reports.insert(node, report);
-        effects.push(Effect::ReachChanged { segment: segment.to_owned() });
+        effects.push(Effect::ReachChanged {
+            segment: segment.to_owned(),
+        });
     }
 
     /// Starts the cooldown of a segment that has moved because of poor reach.
     pub(crate) fn start_cooldown(&mut self, segment: &str) {
-        let before = self.cooldowns.get(segment).filter(|before| before.moved.saturating_add(COOLDOWN_RESET_AFTER) > self.time);
-        let duration = before.map_or(COOLDOWN_MIN, |before| before.duration.saturating_mul(2).min(COOLDOWN_MAX));
-        self.cooldowns.insert(segment.to_owned(), Cooldown { moved: self.time, duration });
+        let before = self
+            .cooldowns
+            .get(segment)
+            .filter(|before| before.moved.saturating_add(COOLDOWN_RESET_AFTER) > self.time);
+        let duration = before.map_or(COOLDOWN_MIN, |before| {
+            before.duration.saturating_mul(2).min(COOLDOWN_MAX)
+        });
+        self.cooldowns.insert(
+            segment.to_owned(),
+            Cooldown {
+                moved: self.time,
+                duration,
+            },
+        );
     }
 
     /// Returns the time before which a segment does not move because of poor reach.
     pub(crate) fn cooldown_until(&self, segment: &str) -> Timestamp {
-        self.cooldowns.get(segment).map_or(Timestamp(i64::MIN), |cooldown| cooldown.moved.saturating_add(cooldown.duration))
+        self.cooldowns
+            .get(segment)
+            .map_or(Timestamp(i64::MIN), |cooldown| {
+                cooldown.moved.saturating_add(cooldown.duration)
+            })
     }
 
-    /// Returns whether a cooldown is running, and does not apply to a node. Each node can skip it once in [`COOLDOWN_RESET_AFTER`].
+    /// Returns whether a cooldown is running, and does not apply to a node. Each node can skip it
+    /// once in [`COOLDOWN_RESET_AFTER`].
     pub(crate) fn skips_cooldown(&self, segment: &str, node: NodeId) -> bool {
-        let is_running = self.feature_level() >= FeatureLevel::Four && self.cooldown_until(segment) > self.time;
-        let Some(cooldown) = self.cooldowns.get(segment).filter(|_| is_running) else { return false };
-        let is_recent = |record: &TakeoverRecord| self.granted_at(record).saturating_add(COOLDOWN_RESET_AFTER) > cooldown.moved;
+        let is_running =
+            self.feature_level() >= FeatureLevel::Four && self.cooldown_until(segment) > self.time;
+        let Some(cooldown) = self.cooldowns.get(segment).filter(|_| is_running) else {
+            return false;
+        };
+        let is_recent = |record: &TakeoverRecord| {
+            self.granted_at(record).saturating_add(COOLDOWN_RESET_AFTER) > cooldown.moved
+        };
         let may_lack_records = self.takeovers.len() >= TAKEOVERS_MAX
-            && self.takeovers.get(self.next_evicted_takeover()).is_some_and(|oldest| is_recent(oldest));
-        let is_loss = |record: &TakeoverRecord| record.from == Some(node) && record.cause == TakeoverCause::PoorReach && is_recent(record);
+            && self
+                .takeovers
+                .get(self.next_evicted_takeover())
+                .is_some_and(|oldest| is_recent(oldest));
+        let is_loss = |record: &TakeoverRecord| {
+            record.from == Some(node)
+                && record.cause == TakeoverCause::PoorReach
+                && is_recent(record)
+        };
         !may_lack_records && !self.takeovers_of(segment).any(is_loss)
     }
 
-    /// Returns the segments that a node should probe and report on. These are the segments whose owner reaches less than half of the
-    /// devices, if the node could take over, and the node's home segments for which its own last report was poor. A probe is repeated at
-    /// most every 5 s.
+    /// Returns the segments that a node should probe and report on. These are the segments whose
+    /// owner reaches less than half of the devices, if the node could take over, and the node's
+    /// home segments for which its own last report was poor. A probe is repeated at most every 5 s.
     #[must_use]
     pub fn segments_to_probe(&self, node: NodeId) -> Vec<String> {
-        let Some(info) = self.nodes.get(&node) else { return vec![] };
-        let is_candidate = self.sessions.get(&node).is_some_and(|session| session.alive) && !self.draining.contains(&node);
+        let Some(info) = self.nodes.get(&node) else {
+            return vec![];
+        };
+        let is_candidate = self
+            .sessions
+            .get(&node)
+            .is_some_and(|session| session.alive)
+            && !self.draining.contains(&node);
         let segments = self.site.segments.iter().filter(|(segment, spec)| {
             let is_home = spec.home.as_ref() == Some(&info.name);
-            is_candidate && crate::ownership::reaches(info, segment) && self.is_probe_due(node, segment.as_str(), is_home)
+            is_candidate
+                && crate::ownership::reaches(info, segment)
+                && self.is_probe_due(node, segment.as_str(), is_home)
         });
         segments.map(|(segment, _)| segment.to_string()).collect()
     }
 
     pub(super) fn is_probe_due(&self, node: NodeId, segment: &str, is_home: bool) -> bool {
-        let Some(owner) = self.ownership(segment).owner.filter(|owner| *owner != node) else { return false };
+        let Some(owner) = self.ownership(segment).owner.filter(|owner| *owner != node) else {
+            return false;
+        };
         let report = |node| self.reach_report(segment, node);
         let is_old = |report: ReachReport| report.at.saturating_add(PROBE_INTERVAL) <= self.time;
-        match (report(owner).filter(|report| report.is_poor()), report(node)) {
-            (Some(owner_report), own_report) => own_report.is_none_or(|own_report| own_report.at < owner_report.at || is_old(own_report)),
+        match (
+            report(owner).filter(|report| report.is_poor()),
+            report(node),
+        ) {
+            (Some(owner_report), own_report) => own_report
+                .is_none_or(|own_report| own_report.at < owner_report.at || is_old(own_report)),
             (None, Some(own_report)) => is_home && own_report.is_poor() && is_old(own_report),
             (None, None) => false,
         }

@@ -1,4 +1,5 @@
-//! The part of the replicated state from which a node decides when to check its path to a segment's devices, and what to report.
+//! The part of the replicated state from which a node decides when to check its path to a segment's
+//! devices, and what to report.
 
 use crate::Machine;
 use crate::ownership::{NodeLoads, reaches};
@@ -30,7 +31,8 @@ pub struct ReachView {
 impl ReachView {
     #[must_use]
     pub fn is_owner_poor(&self) -> bool {
-        self.owner.is_some_and(|owner| self.poor_nodes.contains(&owner))
+        self.owner
+            .is_some_and(|owner| self.poor_nodes.contains(&owner))
     }
 
     /// Returns whether this node's last report was of poor reach.
@@ -44,34 +46,55 @@ impl Machine {
     /// Returns whether a node is configured to reach a segment.
     #[must_use]
     pub fn is_in_reach(&self, node: NodeId, segment: &labkeeper_model::Name) -> bool {
-        self.nodes.get(&node).is_some_and(|node| reaches(node, segment))
+        self.nodes
+            .get(&node)
+            .is_some_and(|node| reaches(node, segment))
     }
 
-    /// Returns a node's view of a segment. Returns `None` if the node's reach cannot affect placement, because it is not configured to
-    /// reach the segment, or no other node is.
+    /// Returns a node's view of a segment. Returns `None` if the node's reach cannot affect
+    /// placement, because it is not configured to reach the segment, or no other node is.
     #[must_use]
     pub fn reach_view(&self, node: NodeId, segment: &str) -> Option<ReachView> {
         let (name, _) = self.site.segments.get_key_value(segment)?;
-        if !reaches(self.nodes.get(&node)?, name) || !self.nodes.iter().any(|(id, other)| *id != node && reaches(other, name)) {
+        if !reaches(self.nodes.get(&node)?, name)
+            || !self
+                .nodes
+                .iter()
+                .any(|(id, other)| *id != node && reaches(other, name))
+        {
             return None;
         }
         let ownership = self.stored_ownership(segment);
         let reports = self.reach_reports.get(segment).into_iter().flatten();
-        let takeover = self.takeovers_of(segment).next().and_then(|record| record.report);
+        let takeover = self
+            .takeovers_of(segment)
+            .next()
+            .and_then(|record| record.report);
         let mut view = ReachView {
             owner: ownership.owner,
             epoch: ownership.epoch,
             is_owner: ownership.owner == Some(node),
             report: self.reach_report(segment, node),
-            poor_nodes: reports.filter(|(_, report)| report.is_poor()).map(|(id, _)| *id).collect(),
-            is_owner_confirmed: ownership.owner.is_some_and(|owner| self.has_good_reach_since(segment, owner, ownership.since)),
-            is_takeover_partial: takeover.is_some_and(|report| report.devices_reached < report.devices),
+            poor_nodes: reports
+                .filter(|(_, report)| report.is_poor())
+                .map(|(id, _)| *id)
+                .collect(),
+            is_owner_confirmed: ownership
+                .owner
+                .is_some_and(|owner| self.has_good_reach_since(segment, owner, ownership.since)),
+            is_takeover_partial: takeover
+                .is_some_and(|report| report.devices_reached < report.devices),
             ..ReachView::default()
         };
         if view.is_owner_poor() {
-            // Suitability does not depend on the loads, and counting them would visit every segment.
-            let nodes = self.placement_input(name, ownership, &NodeLoads::default()).nodes;
-            let could_take_over = nodes.iter().any(|other| other.id == node && other.is_usable() && !other.is_stalled);
+            // Suitability does not depend on the loads, and counting them would visit every
+            // segment.
+            let nodes = self
+                .placement_input(name, ownership, &NodeLoads::default())
+                .nodes;
+            let could_take_over = nodes
+                .iter()
+                .any(|other| other.id == node && other.is_usable() && !other.is_stalled);
             view.is_requested = could_take_over && self.is_probe_due(node, segment, false);
             view.have_all_failed = !nodes.iter().any(|other| other.is_suitable());
         }

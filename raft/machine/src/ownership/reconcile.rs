@@ -6,8 +6,9 @@
 //!   driven safe, unreadable
 //! ```
 //!
-//! The state machine does not validate the owner's decisions. It stores what an operator needs to see. A held tag shows the reading that
-//! was reported for it. An outcome for a tag of another segment, or for a tag without a setpoint, is only counted as refused.
+//! The state machine does not validate the owner's decisions. It stores what an operator needs to
+//! see. A held tag shows the reading that was reported for it. An outcome for a tag of another
+//! segment, or for a tag without a setpoint, is only counted as refused.
 
 use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
@@ -48,7 +49,13 @@ impl Machine {
         Ok(Reply::Reported { refused })
     }
 
-    fn store_outcome(&mut self, tag: TagPath, outcome: ReconcileOutcome, epoch: Epoch, effects: &mut Vec<Effect>) {
+    fn store_outcome(
+        &mut self,
+        tag: TagPath,
+        outcome: ReconcileOutcome,
+        epoch: Epoch,
+        effects: &mut Vec<Effect>,
+    ) {
         if let (Some(hold), Some(actual)) = (self.holds.get_mut(&tag), outcome.actual()) {
             hold.actual = Some(actual.clone());
         }
@@ -56,52 +63,91 @@ impl Machine {
             if self.keeps_safe_drift(&tag, &outcome) {
                 return;
             }
-            let since = self.drifts.get(&tag).map_or(self.time, |earlier| earlier.since);
-            self.drifts.insert(tag.clone(), Drift { outcome, epoch, since });
+            let since = self
+                .drifts
+                .get(&tag)
+                .map_or(self.time, |earlier| earlier.since);
+            self.drifts.insert(
+                tag.clone(),
+                Drift {
+                    outcome,
+                    epoch,
+                    since,
+                },
+            );
         } else {
             self.drifts.remove(&tag);
         }
         effects.push(Effect::TagChanged { tag });
     }
 
-    /// Returns whether the `DrivenSafe` drift of a tag must be kept despite this outcome. An interlock may force the safe value during a
-    /// takeover, before the takeover's reconciliation report arrives. If that report replaced the drift, the next takeover might write the
-    /// earlier setpoint.
+    /// Returns whether the `DrivenSafe` drift of a tag must be kept despite this outcome. An
+    /// interlock may force the safe value during a takeover, before the takeover's reconciliation
+    /// report arrives. If that report replaced the drift, the next takeover might write the earlier
+    /// setpoint.
     fn keeps_safe_drift(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> bool {
-        let was_driven_safe = self.drifts.get(tag).is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
-        let has_safe_policy = self.site.tag(tag).is_some_and(|(_, spec)| spec.takeover == Takeover::Safe);
-        was_driven_safe && !has_safe_policy && !matches!(outcome, ReconcileOutcome::DrivenSafe { .. })
+        let was_driven_safe = self
+            .drifts
+            .get(tag)
+            .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
+        let has_safe_policy = self
+            .site
+            .tag(tag)
+            .is_some_and(|(_, spec)| spec.takeover == Takeover::Safe);
+        was_driven_safe
+            && !has_safe_policy
+            && !matches!(outcome, ReconcileOutcome::DrivenSafe { .. })
     }
 
-    /// Returns whether the device differs from the setpoint after this outcome. A setpoint that is committed but not started is still to be
-    /// written, so it does not count as drift.
+    /// Returns whether the device differs from the setpoint after this outcome. A setpoint that is
+    /// committed but not started is still to be written, so it does not count as drift.
     fn has_drifted(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> bool {
-        let Some(setpoint) = self.setpoints.get(tag).filter(|setpoint| setpoint.state != CommandState::Committed) else { return false };
+        let Some(setpoint) = self
+            .setpoints
+            .get(tag)
+            .filter(|setpoint| setpoint.state != CommandState::Committed)
+        else {
+            return false;
+        };
         match outcome {
             ReconcileOutcome::Matches | ReconcileOutcome::Reasserted { .. } => false,
-            ReconcileOutcome::Adopted { actual } | ReconcileOutcome::Held { actual } => *actual != setpoint.value,
+            ReconcileOutcome::Adopted { actual } | ReconcileOutcome::Held { actual } => {
+                *actual != setpoint.value
+            }
             ReconcileOutcome::DrivenSafe { .. } | ReconcileOutcome::Unreadable => true,
         }
     }
 
-    /// Clears a tag's drift. A drift refers to the previous setpoint, so it is meaningless once there is a new one.
+    /// Clears a tag's drift. A drift refers to the previous setpoint, so it is meaningless once
+    /// there is a new one.
     pub(crate) fn end_drift(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
         if self.drifts.remove(tag).is_some() {
             effects.push(Effect::TagChanged { tag: tag.clone() });
         }
     }
 
-    /// Writes one audit entry for all outcomes, because a segment can have thousands of tags and the audit log keeps ten thousand entries.
-    /// Tags that match are only counted.
+    /// Writes one audit entry for all outcomes, because a segment can have thousands of tags and
+    /// the audit log keeps ten thousand entries. Tags that match are only counted.
     fn audit_reconciled(&mut self, segment: &str, outcomes: &BTreeMap<TagPath, ReconcileOutcome>) {
         if outcomes.is_empty() {
             return;
         }
-        let matching = outcomes.values().filter(|outcome| **outcome == ReconcileOutcome::Matches).count();
+        let matching = outcomes
+            .values()
+            .filter(|outcome| **outcome == ReconcileOutcome::Matches)
+            .count();
         let mut lines = vec![msg!(reconciled, matching, outcomes.len())];
-        for (tag, outcome) in outcomes.iter().filter(|(_, outcome)| **outcome != ReconcileOutcome::Matches) {
-            let desired = self.setpoints.get(tag).map_or_else(String::new, |setpoint| value(&setpoint.value));
-            let actual = outcome.actual().map_or_else(|| msg!(no_reading), |actual| value(actual).into());
+        for (tag, outcome) in outcomes
+            .iter()
+            .filter(|(_, outcome)| **outcome != ReconcileOutcome::Matches)
+        {
+            let desired = self
+                .setpoints
+                .get(tag)
+                .map_or_else(String::new, |setpoint| value(&setpoint.value));
+            let actual = outcome
+                .actual()
+                .map_or_else(|| msg!(no_reading), |actual| value(actual).into());
             lines.push(msg!(reconciled_tag, tag, outcome.as_str(), actual, desired));
         }
         self.write_audit(AuditEvent {

@@ -1,4 +1,5 @@
-//! Node sessions. A session shows that a node is alive. It is renewed through the log, and ended by the node or by the leader.
+//! Node sessions. A session shows that a node is alive. It is renewed through the log, and ended by
+//! the node or by the leader.
 //!
 //! ```text
 //!            open                    renew (seq grows)
@@ -10,17 +11,21 @@
 //!   ended <------------+-+------------------> alive, with a new id
 //! ```
 //!
-//! **Renewals go through the log**, so each is ordered either before or after an expiry. When the leader's timer runs out, the leader names
-//! the last renewal that it saw. [`LogCommand::ExpireSession`] does nothing if a newer renewal was ordered first. The state machine reads
-//! no clock. The session's holder stops in time by its own clock, and the leader waits for longer by its own clock.
+//! **Renewals go through the log**, so each is ordered either before or after an expiry. When the
+//! leader's timer runs out, the leader names the last renewal that it saw.
+//! [`LogCommand::ExpireSession`] does nothing if a newer renewal was ordered first. The state
+//! machine reads no clock. The session's holder stops in time by its own clock, and the leader
+//! waits for longer by its own clock.
 //!
-//! **Opening a new session** confirms that the node controls no device under its earlier session. So the same entry grants the node's
-//! segments to it again, under the next epoch. They do not go to another node at that moment. If they should move, the move is planned
-//! afterwards. The command names the newest session of the node that its sender knew, and is rejected if there is a newer one. Otherwise a
-//! delayed command would end a session that was opened in the meantime and is in use.
+//! **Opening a new session** confirms that the node controls no device under its earlier session.
+//! So the same entry grants the node's segments to it again, under the next epoch. They do not go
+//! to another node at that moment. If they should move, the move is planned afterwards. The command
+//! names the newest session of the node that its sender knew, and is rejected if there is a newer
+//! one. Otherwise a delayed command would end a session that was opened in the meantime and is in
+//! use.
 //!
-//! A node that was removed from the site keeps its session until it ends or expires, because the removal does not stop its process. It
-//! cannot renew the session.
+//! A node that was removed from the site keeps its session until it ends or expires, because the
+//! removal does not stop its process. It cannot renew the session.
 //!
 //! [`LogCommand::ExpireSession`]: crate::LogCommand::ExpireSession
 
@@ -42,22 +47,47 @@ impl Machine {
         terms: LeaseTerms,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let name = self.nodes.get(&node).ok_or_else(|| unknown_node(node))?.name.to_string();
-        if let Some(newer) = self.sessions.get(&node).filter(|current| current.id > after) {
+        let name = self
+            .nodes
+            .get(&node)
+            .ok_or_else(|| unknown_node(node))?
+            .name
+            .to_string();
+        if let Some(newer) = self
+            .sessions
+            .get(&node)
+            .filter(|current| current.id > after)
+        {
             let message = msg!(newer_session_exists, name, newer.id, after);
             return Err(Rejection::new(ErrorCode::Fenced, message));
         }
         if !terms.is_valid() {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(invalid_lease_terms, name, format!("{terms:?}"))));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(invalid_lease_terms, name, format!("{terms:?}")),
+            ));
         }
         if self.is_sessionless() {
             self.end_sessionless_mode(effects);
         }
-        // The id saturates after 2^64 sessions, which takes half a million years at one per microsecond. `last_session` is already the
-        // largest id, unless a dump was damaged.
-        let newest = self.sessions.values().map(|current| current.id).fold(self.last_session, SessionId::max);
+        // The id saturates after 2^64 sessions, which takes half a million years at one per
+        // microsecond. `last_session` is already the largest id, unless a dump was damaged.
+        let newest = self
+            .sessions
+            .values()
+            .map(|current| current.id)
+            .fold(self.last_session, SessionId::max);
         let id = newest.next();
-        let session = Session { id, seq: 0, alive: true, opened: self.time, renewed: self.time, lapse: Duration::ZERO, ended: None, terms };
+        let session = Session {
+            id,
+            seq: 0,
+            alive: true,
+            opened: self.time,
+            renewed: self.time,
+            lapse: Duration::ZERO,
+            ended: None,
+            terms,
+        };
         self.last_session = id;
         let earlier = self.sessions.insert(node, session);
         self.violation_log.check(
@@ -72,7 +102,10 @@ impl Machine {
             self.end_device_moves(earlier.id, u64::MAX, effects);
             self.regrant_after_restart(
                 node,
-                OwnerExit { cause: TakeoverCause::Restarted, last_renewal: earlier.last_timely_renewal() },
+                OwnerExit {
+                    cause: TakeoverCause::Restarted,
+                    last_renewal: earlier.last_timely_renewal(),
+                },
                 effects,
             );
         }
@@ -81,16 +114,30 @@ impl Machine {
         Ok(Reply::Session(id))
     }
 
-    /// Grants a restarted node the segments that it owned before, except those that it is not configured to reach any more. (A node updates
-    /// its reach list before it opens a session, so the new process cannot be controlling such a segment.)
+    /// Grants a restarted node the segments that it owned before, except those that it is not
+    /// configured to reach any more. (A node updates its reach list before it opens a session, so
+    /// the new process cannot be controlling such a segment.)
     fn regrant_after_restart(&mut self, node: NodeId, exit: OwnerExit, effects: &mut Vec<Effect>) {
         for segment in self.owned_by(node) {
-            let configured = self.site.segments.get_key_value(segment.as_str()).map(|(name, _)| name);
-            let reached = configured.zip(self.nodes.get(&node)).is_some_and(|(name, node)| reaches(node, name));
+            let configured = self
+                .site
+                .segments
+                .get_key_value(segment.as_str())
+                .map(|(name, _)| name);
+            let reached = configured
+                .zip(self.nodes.get(&node))
+                .is_some_and(|(name, node)| reaches(node, name));
             if reached {
                 self.grant(&segment, Some(node), Some(exit), effects);
             } else {
-                self.reassign_segments(vec![segment], OwnerExit { cause: TakeoverCause::SiteChanged, ..exit }, effects);
+                self.reassign_segments(
+                    vec![segment],
+                    OwnerExit {
+                        cause: TakeoverCause::SiteChanged,
+                        ..exit
+                    },
+                    effects,
+                );
             }
         }
     }
@@ -107,9 +154,12 @@ impl Machine {
             return Err(fenced(node, session, msg!(node_was_removed)));
         }
         if seq <= newest {
-            // This rejection does not mean that the session is invalid. The node learns the session's state from the response to the later
-            // renewal.
-            return Err(Rejection::new(ErrorCode::AlreadyDecided, msg!(renewal_outdated, seq, session, newest)));
+            // This rejection does not mean that the session is invalid. The node learns the
+            // session's state from the response to the later renewal.
+            return Err(Rejection::new(
+                ErrorCode::AlreadyDecided,
+                msg!(renewal_outdated, seq, session, newest),
+            ));
         }
         if let Some(current) = self.sessions.get_mut(&node) {
             if self.feature_level >= FeatureLevel::Four {
@@ -121,8 +171,19 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    pub(crate) fn expire_session(&mut self, node: NodeId, session: SessionId, seq: u64, effects: &mut Vec<Effect>) -> Reply {
-        let Some(name) = self.live_session(node, session).ok().filter(|current| current.seq == seq).map(|_| self.node_name(node)) else {
+    pub(crate) fn expire_session(
+        &mut self,
+        node: NodeId,
+        session: SessionId,
+        seq: u64,
+        effects: &mut Vec<Effect>,
+    ) -> Reply {
+        let Some(name) = self
+            .live_session(node, session)
+            .ok()
+            .filter(|current| current.seq == seq)
+            .map(|_| self.node_name(node))
+        else {
             return Reply::Expired { ended: false };
         };
         self.audit_session(&name, msg!(session_expired, session, seq));
@@ -131,7 +192,12 @@ impl Machine {
         Reply::Expired { ended: true }
     }
 
-    pub(crate) fn end_session(&mut self, node: NodeId, session: SessionId, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn end_session(
+        &mut self,
+        node: NodeId,
+        session: SessionId,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         self.live_session(node, session)?;
         let name = self.node_name(node);
         self.audit_session(&name, msg!(session_ended, session));
@@ -140,13 +206,27 @@ impl Machine {
     }
 
     /// Ends a live session, and reassigns the segments that were owned under it.
-    pub(crate) fn close_session(&mut self, node: NodeId, cause: TakeoverCause, effects: &mut Vec<Effect>) {
-        let Some(session) = self.sessions.get_mut(&node) else { return };
+    pub(crate) fn close_session(
+        &mut self,
+        node: NodeId,
+        cause: TakeoverCause,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(session) = self.sessions.get_mut(&node) else {
+            return;
+        };
         (session.alive, session.ended) = (false, Some(self.time));
         let (last_renewal, ended) = (session.last_timely_renewal(), session.id);
         effects.push(Effect::SessionChanged { node });
         self.end_device_moves(ended, u64::MAX, effects);
-        self.reassign_segments(self.owned_by(node), OwnerExit { cause, last_renewal }, effects);
+        self.reassign_segments(
+            self.owned_by(node),
+            OwnerExit {
+                cause,
+                last_renewal,
+            },
+            effects,
+        );
         if !self.nodes.contains_key(&node) {
             self.sessions.remove(&node);
         }
@@ -157,19 +237,37 @@ impl Machine {
     ///
     /// # Errors
     /// Returns [`ErrorCode::Fenced`] otherwise.
-    pub(crate) fn live_session(&self, node: NodeId, session: SessionId) -> Result<Session, Rejection> {
-        let current = self.sessions.get(&node).filter(|current| current.alive && current.id == session);
-        current.copied().ok_or_else(|| match self.sessions.get(&node).filter(|current| current.alive) {
-            Some(other) => fenced(node, session, msg!(session_replaced, other.id)),
-            None => fenced(node, session, msg!(no_live_session)),
+    pub(crate) fn live_session(
+        &self,
+        node: NodeId,
+        session: SessionId,
+    ) -> Result<Session, Rejection> {
+        let current = self
+            .sessions
+            .get(&node)
+            .filter(|current| current.alive && current.id == session);
+        current.copied().ok_or_else(|| {
+            match self.sessions.get(&node).filter(|current| current.alive) {
+                Some(other) => fenced(node, session, msg!(session_replaced, other.id)),
+                None => fenced(node, session, msg!(no_live_session)),
+            }
         })
     }
 
     fn audit_session(&mut self, node: &str, detail: Message) {
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "session", target: node, detail, reason: "" });
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "session",
+            target: node,
+            detail,
+            reason: "",
+        });
     }
 }
 
 fn fenced(node: NodeId, session: SessionId, reason: Message) -> Rejection {
-    Rejection::new(ErrorCode::Fenced, msg!(session_not_alive, session, node, reason))
+    Rejection::new(
+        ErrorCode::Fenced,
+        msg!(session_not_alive, session, node, reason),
+    )
 }

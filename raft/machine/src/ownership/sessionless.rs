@@ -1,9 +1,11 @@
-//! Segment ownership before a site's first session. Defines the meaning of the earliest entries of a log.
+//! Segment ownership before a site's first session. Defines the meaning of the earliest entries of
+//! a log.
 //!
-//! Data from before sessions existed (snapshots of format 1 and their log entries; see ADR 0008) assigns every segment whenever the
-//! configuration or the nodes change. Replicas replay such a log from different snapshots, so its entries must keep their original meaning.
-//! The site's first session ends this mode, at the same entry on every replica: every node loses the segments that it was assigned without
-//! a session.
+//! Data from before sessions existed (snapshots of format 1 and their log entries; see ADR 0008)
+//! assigns every segment whenever the configuration or the nodes change. Replicas replay such a log
+//! from different snapshots, so its entries must keep their original meaning. The site's first
+//! session ends this mode, at the same entry on every replica: every node loses the segments that
+//! it was assigned without a session.
 //!
 //! ```text
 //!   home configured:  the home node, if it belongs to the site and reaches the segment; else no owner
@@ -11,7 +13,8 @@
 //!                     else the node that reaches it and owns the fewest segments (on a tie, the smallest id); else no owner
 //! ```
 //!
-//! No node controls a device under such an assignment, and [`Machine::ownership`] hides it. It only determines whose reports are accepted.
+//! No node controls a device under such an assignment, and [`Machine::ownership`] hides it. It only
+//! determines whose reports are accepted.
 
 use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
@@ -30,18 +33,32 @@ impl Machine {
     /// Assigns every segment by the sessionless rules.
     pub(crate) fn assign_without_sessions(&mut self, effects: &mut Vec<Effect>) {
         let assignment = self.sessionless_assignment();
-        let unconfigured = self.ownerships.keys().filter(|segment| !self.site.segments.contains_key(segment.as_str()));
-        let unassigned: Vec<(String, Option<NodeId>)> = unconfigured.map(|segment| (segment.clone(), None)).collect();
-        let wanted = assignment.into_iter().map(|(segment, owner)| (segment.to_string(), owner));
+        let unconfigured = self
+            .ownerships
+            .keys()
+            .filter(|segment| !self.site.segments.contains_key(segment.as_str()));
+        let unassigned: Vec<(String, Option<NodeId>)> = unconfigured
+            .map(|segment| (segment.clone(), None))
+            .collect();
+        let wanted = assignment
+            .into_iter()
+            .map(|(segment, owner)| (segment.to_string(), owner));
         for (segment, owner) in unassigned.into_iter().chain(wanted) {
             self.assign_sessionless(segment, owner, effects);
         }
     }
 
-    /// Removes every sessionless assignment. From here on, only a node with a session can own a segment.
+    /// Removes every sessionless assignment. From here on, only a node with a session can own a
+    /// segment.
     pub(crate) fn end_sessionless_mode(&mut self, effects: &mut Vec<Effect>) {
-        let owned = self.ownerships.iter().filter(|(_, ownership)| ownership.owner.is_some());
-        for segment in owned.map(|(segment, _)| segment.clone()).collect::<Vec<_>>() {
+        let owned = self
+            .ownerships
+            .iter()
+            .filter(|(_, ownership)| ownership.owner.is_some());
+        for segment in owned
+            .map(|(segment, _)| segment.clone())
+            .collect::<Vec<_>>()
+        {
             self.assign_sessionless(segment, None, effects);
         }
     }
@@ -53,8 +70,18 @@ impl Machine {
         for (segment, spec) in &self.site.segments {
             let current_owner = self.stored_ownership(segment.as_str()).owner;
             let fixed_owner = match &spec.home {
-                Some(home) => Some(self.node_by_name(home.as_str()).filter(|(_, node)| reaches(node, segment)).map(|(id, _)| id)),
-                None => current_owner.filter(|id| self.nodes.get(id).is_some_and(|node| reaches(node, segment))).map(Some),
+                Some(home) => Some(
+                    self.node_by_name(home.as_str())
+                        .filter(|(_, node)| reaches(node, segment))
+                        .map(|(id, _)| id),
+                ),
+                None => current_owner
+                    .filter(|id| {
+                        self.nodes
+                            .get(id)
+                            .is_some_and(|node| reaches(node, segment))
+                    })
+                    .map(Some),
             };
             match fixed_owner {
                 Some(owner) => drop(assignment.insert(segment.clone(), owner)),
@@ -62,9 +89,16 @@ impl Machine {
             }
         }
         let mut load: BTreeMap<NodeId, usize> = self.nodes.keys().map(|id| (*id, 0)).collect();
-        assignment.values().flatten().for_each(|owner| *load.entry(*owner).or_default() += 1);
+        assignment
+            .values()
+            .flatten()
+            .for_each(|owner| *load.entry(*owner).or_default() += 1);
         for segment in unplaced {
-            let candidates = self.nodes.iter().filter(|(_, node)| reaches(node, segment)).map(|(id, _)| *id);
+            let candidates = self
+                .nodes
+                .iter()
+                .filter(|(_, node)| reaches(node, segment))
+                .map(|(id, _)| *id);
             let owner = candidates.min_by_key(|id| (load.get(id).copied(), *id));
             if let Some(owner) = owner {
                 *load.entry(owner).or_default() += 1;
@@ -74,16 +108,37 @@ impl Machine {
         assignment
     }
 
-    fn assign_sessionless(&mut self, segment: String, owner: Option<NodeId>, effects: &mut Vec<Effect>) {
+    fn assign_sessionless(
+        &mut self,
+        segment: String,
+        owner: Option<NodeId>,
+        effects: &mut Vec<Effect>,
+    ) {
         let before = self.stored_ownership(&segment);
         if before.owner == owner {
             return;
         }
-        // The times stay zero: snapshots of format 1 have none, so a replica that starts from one could not know them. The epoch saturates
-        // after 2^64 changes of one segment: half a million years at one per microsecond.
-        let after = Ownership { owner, epoch: before.epoch.next(), ..Ownership::default() };
-        let detail = msg!(owner_assigned, self.owner_name(before.owner), self.owner_name(owner), after.epoch);
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "ownership", target: &segment, detail, reason: "" });
+        // The times stay zero: snapshots of format 1 have none, so a replica that starts from one
+        // could not know them. The epoch saturates after 2^64 changes of one segment: half a
+        // million years at one per microsecond.
+        let after = Ownership {
+            owner,
+            epoch: before.epoch.next(),
+            ..Ownership::default()
+        };
+        let detail = msg!(
+            owner_assigned,
+            self.owner_name(before.owner),
+            self.owner_name(owner),
+            after.epoch
+        );
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "ownership",
+            target: &segment,
+            detail,
+            reason: "",
+        });
         self.ownerships.insert(segment.clone(), after);
         effects.push(Effect::OwnershipChanged { segment });
     }

@@ -1,8 +1,9 @@
-//! Takeover records: every grant of a segment to a node, timed from the loss of the previous owner until the new owner has control.
+//! Takeover records: every grant of a segment to a node, timed from the loss of the previous owner
+//! until the new owner has control.
 //!
-//! The state machine knows when an owner last renewed its session, when the session ended and when the segment was granted. The new owner
-//! reports when the devices were connected and read, and when control was enabled. Together these times show how long the segment was
-//! uncontrolled.
+//! The state machine knows when an owner last renewed its session, when the session ended and when
+//! the segment was granted. The new owner reports when the devices were connected and read, and
+//! when control was enabled. Together these times show how long the segment was uncontrolled.
 //!
 //! The takeover of the devices themselves is done elsewhere.
 
@@ -14,8 +15,9 @@ use labkeeper_model::{Epoch, NodeId, Timestamp, msg};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of stored takeovers. A failing node loses about ten segments, so this covers twenty failures or more. A record takes
-/// about 200 bytes, so all take 40 kB. Older takeovers remain in the audit log.
+/// Maximum number of stored takeovers. A failing node loses about ten segments, so this covers
+/// twenty failures or more. A record takes about 200 bytes, so all take 40 kB. Older takeovers
+/// remain in the audit log.
 pub const TAKEOVERS_MAX: usize = 200;
 
 /// How far an owner's clock may be ahead of the site time. Command reports have the same bound.
@@ -43,61 +45,102 @@ impl Machine {
         }
     }
 
-    /// Returns the index of the oldest record that no drain waits for. Without its record, a drain would count as done. The newer half is
-    /// always kept, because alarms and outages need the latest records.
+    /// Returns the index of the oldest record that no drain waits for. Without its record, a drain
+    /// would count as done. The newer half is always kept, because alarms and outages need the
+    /// latest records.
     pub(super) fn next_evicted_takeover(&self) -> usize {
         let is_awaited = |record: &TakeoverRecord| {
             self.feature_level() >= FeatureLevel::Four
-                && record.from.is_some_and(|node| self.draining.contains(&node))
-                && self.takeovers_without_control(&record.segment).any(|unfinished| unfinished.epoch == record.epoch)
+                && record
+                    .from
+                    .is_some_and(|node| self.draining.contains(&node))
+                && self
+                    .takeovers_without_control(&record.segment)
+                    .any(|unfinished| unfinished.epoch == record.epoch)
         };
-        self.takeovers.iter().take(TAKEOVERS_MAX / 2).position(|record| !is_awaited(record)).unwrap_or(0)
+        self.takeovers
+            .iter()
+            .take(TAKEOVERS_MAX / 2)
+            .position(|record| !is_awaited(record))
+            .unwrap_or(0)
     }
 
     /// Returns the recorded takeovers of a segment, newest first.
     pub(crate) fn takeovers_of(&self, segment: &str) -> impl Iterator<Item = &TakeoverRecord> {
-        self.takeovers.iter().rev().map(|record| &**record).filter(move |record| record.segment == segment)
+        self.takeovers
+            .iter()
+            .rev()
+            .map(|record| &**record)
+            .filter(move |record| record.segment == segment)
     }
 
-    /// Returns the time of a grant, for comparisons with timers. A correction of the time moves it with them while the grant is in force.
+    /// Returns the time of a grant, for comparisons with timers. A correction of the time moves it
+    /// with them while the grant is in force.
     pub(super) fn granted_at(&self, takeover: &TakeoverRecord) -> Timestamp {
         self.in_force_since(takeover).unwrap_or(takeover.assigned)
     }
 
-    /// Returns `None` once the grant has ended. The node's later reach reports say nothing about this takeover.
+    /// Returns `None` once the grant has ended. The node's later reach reports say nothing about
+    /// this takeover.
     fn in_force_since(&self, takeover: &TakeoverRecord) -> Option<Timestamp> {
         let ownership = self.stored_ownership(&takeover.segment);
-        ((ownership.owner, ownership.epoch) == (Some(takeover.to), takeover.epoch)).then_some(ownership.since)
+        ((ownership.owner, ownership.epoch) == (Some(takeover.to), takeover.epoch))
+            .then_some(ownership.since)
     }
 
     /// Returns the takeovers of a segment since an owner last gained control of it, newest first.
-    pub fn takeovers_without_control(&self, segment: &str) -> impl Iterator<Item = &TakeoverRecord> {
-        self.takeovers_of(segment).take_while(move |record| !self.has_gained_control(record))
+    pub fn takeovers_without_control(
+        &self,
+        segment: &str,
+    ) -> impl Iterator<Item = &TakeoverRecord> {
+        self.takeovers_of(segment)
+            .take_while(move |record| !self.has_gained_control(record))
     }
 
-    /// The owner must have read half of the instruments, or have confirmed that its path is not the reason why it has not.
+    /// The owner must have read half of the instruments, or have confirmed that its path is not the
+    /// reason why it has not.
     fn has_gained_control(&self, takeover: &TakeoverRecord) -> bool {
         takeover.report.is_some_and(|report| {
-            takeover.gained_control.unwrap_or_else(|| self.has_read_half(&takeover.segment, report))
-                || self.in_force_since(takeover).is_some_and(|since| self.has_good_reach_since(&takeover.segment, takeover.to, since))
+            takeover
+                .gained_control
+                .unwrap_or_else(|| self.has_read_half(&takeover.segment, report))
+                || self.in_force_since(takeover).is_some_and(|since| {
+                    self.has_good_reach_since(&takeover.segment, takeover.to, since)
+                })
         })
     }
 
     /// A program starts on any node, so it does not count.
     fn has_read_half(&self, segment: &str, report: TakeoverReport) -> bool {
-        let devices = self.site.devices.iter().filter(|(_, device)| device.segment.as_str() == segment);
-        let programs = devices.filter(|(name, _)| crate::runs::is_program(&self.site, name)).count();
-        let instruments = |devices: u32| devices.saturating_sub(u32::try_from(programs).unwrap_or(u32::MAX));
-        report.devices_reached >= report.devices || instruments(report.devices_reached) >= instruments(report.devices).div_ceil(2).max(1)
+        let devices = self
+            .site
+            .devices
+            .iter()
+            .filter(|(_, device)| device.segment.as_str() == segment);
+        let programs = devices
+            .filter(|(name, _)| crate::runs::is_program(&self.site, name))
+            .count();
+        let instruments =
+            |devices: u32| devices.saturating_sub(u32::try_from(programs).unwrap_or(u32::MAX));
+        report.devices_reached >= report.devices
+            || instruments(report.devices_reached) >= instruments(report.devices).div_ceil(2).max(1)
     }
 
-    /// Stores the result of a segment's latest takeover, so that a later failure or configuration does not change it.
+    /// Stores the result of a segment's latest takeover, so that a later failure or configuration
+    /// does not change it.
     pub(super) fn store_takeover_result(&mut self, segment: &str) {
         if self.feature_level() < FeatureLevel::Four {
             return;
         }
-        let result = self.takeovers_of(segment).next().and_then(|record| record.report.map(|_| self.has_gained_control(record)));
-        if let Some(record) = self.takeovers.iter_mut().rfind(|record| record.segment == segment) {
+        let result = self
+            .takeovers_of(segment)
+            .next()
+            .and_then(|record| record.report.map(|_| self.has_gained_control(record)));
+        if let Some(record) = self
+            .takeovers
+            .iter_mut()
+            .rfind(|record| record.segment == segment)
+        {
             Arc::make_mut(record).gained_control = result;
         }
     }
@@ -111,42 +154,62 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.require_owner(node, segment, epoch)?;
-        let is_unreported =
-            |record: &&mut Arc<TakeoverRecord>| record.segment == segment && record.epoch == epoch && record.report.is_none();
+        let is_unreported = |record: &&mut Arc<TakeoverRecord>| {
+            record.segment == segment && record.epoch == epoch && record.report.is_none()
+        };
         let latest = self.time.saturating_add(CLOCK_AHEAD_MAX);
-        // The takeover was already reported, or its record was evicted. This is a retry, and changes nothing.
-        let Some(record) = self.takeovers.iter_mut().rev().find(is_unreported) else { return Ok(Reply::Done) };
+        // The takeover was already reported, or its record was evicted. This is a retry, and
+        // changes nothing.
+        let Some(record) = self.takeovers.iter_mut().rev().find(is_unreported) else {
+            return Ok(Reply::Done);
+        };
         let record = Arc::make_mut(record);
         record.report = Some(clamp_step_times(reported, record.assigned, latest));
         let takeover = record.clone();
         self.store_takeover_result(segment);
         self.audit_takeover(&takeover);
-        effects.push(Effect::TakenOver { segment: segment.to_owned() });
+        effects.push(Effect::TakenOver {
+            segment: segment.to_owned(),
+        });
         self.end_takeover_grace(segment, effects);
-        // These counts include programs. From feature level 4 on, every owner corrects its own report, and counts only instruments.
+        // These counts include programs. From feature level 4 on, every owner corrects its own
+        // report, and counts only instruments.
         if self.feature_level() < FeatureLevel::Four
-            && takeover.report.is_some_and(|report| u64::from(report.devices_reached) * 2 >= u64::from(report.devices))
+            && takeover.report.is_some_and(|report| {
+                u64::from(report.devices_reached) * 2 >= u64::from(report.devices)
+            })
         {
             self.correct_reach_report(&takeover, effects);
         }
         Ok(Reply::Done)
     }
 
-    /// Replaces a poor reach report from an earlier probe, because the new owner has now reached its devices.
+    /// Replaces a poor reach report from an earlier probe, because the new owner has now reached
+    /// its devices.
     fn correct_reach_report(&mut self, takeover: &TakeoverRecord, effects: &mut Vec<Effect>) {
-        let is_poor =
-            self.reach_reports.get(&takeover.segment).and_then(|reports| reports.get(&takeover.to)).is_some_and(|reach| reach.is_poor());
-        if let Some(report) =
-            takeover.report.filter(|_| is_poor && self.has_segment(&takeover.segment) && self.nodes.contains_key(&takeover.to))
-        {
-            let reach = ReachReport { reached: report.devices_reached, total: report.devices, at: self.time, since: self.time };
+        let is_poor = self
+            .reach_reports
+            .get(&takeover.segment)
+            .and_then(|reports| reports.get(&takeover.to))
+            .is_some_and(|reach| reach.is_poor());
+        if let Some(report) = takeover.report.filter(|_| {
+            is_poor && self.has_segment(&takeover.segment) && self.nodes.contains_key(&takeover.to)
+        }) {
+            let reach = ReachReport {
+                reached: report.devices_reached,
+                total: report.devices,
+                at: self.time,
+                since: self.time,
+            };
             self.store_reach_report(&takeover.segment, takeover.to, reach, effects);
             self.review_placement(effects);
         }
     }
 
     fn audit_takeover(&mut self, takeover: &TakeoverRecord) {
-        let (Some(report), Some(gap)) = (takeover.report, takeover.gap()) else { return };
+        let (Some(report), Some(gap)) = (takeover.report, takeover.gap()) else {
+            return;
+        };
         let elapsed_ms = |time: Timestamp| time.saturating_since(takeover.began()).as_millis();
         let from = self.owner_name(takeover.from);
         let detail = msg!(
@@ -163,16 +226,31 @@ impl Machine {
             report.devices_reached,
             report.devices
         );
-        self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "takeover", target: &takeover.segment, detail, reason: "" });
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "takeover",
+            target: &takeover.segment,
+            detail,
+            reason: "",
+        });
     }
 }
 
-/// Clamps each reported time so that it is not before the previous step or after `latest`. The clocks of nodes differ, but the order of the
-/// steps is certain.
-fn clamp_step_times(report: TakeoverReport, assigned: Timestamp, latest: Timestamp) -> TakeoverReport {
+/// Clamps each reported time so that it is not before the previous step or after `latest`. The
+/// clocks of nodes differ, but the order of the steps is certain.
+fn clamp_step_times(
+    report: TakeoverReport,
+    assigned: Timestamp,
+    latest: Timestamp,
+) -> TakeoverReport {
     let latest = latest.max(assigned);
     let connected = report.connected.clamp(assigned, latest);
     let read = report.read.clamp(connected, latest);
     let enabled = report.enabled.clamp(read, latest);
-    TakeoverReport { connected, read, enabled, ..report }
+    TakeoverReport {
+        connected,
+        read,
+        enabled,
+        ..report
+    }
 }

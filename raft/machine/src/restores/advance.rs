@@ -1,6 +1,7 @@
 //! Advances running restores. The log entry that ends one row's command also submits the next row.
 //!
-//! No node has a task for this. A failover can therefore neither stop a restore nor submit a row twice.
+//! No node has a task for this. A failover can therefore neither stop a restore nor submit a row
+//! twice.
 
 use super::{Restore, RestoreState, RowResult};
 use crate::access::{AuthenticatedCaller, Authentication, Credential, Identity};
@@ -16,15 +17,22 @@ use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Message, join
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time within which an owner must start a row. It covers an election and a takeover, which take at most 10 s, three times.
+/// The time within which an owner must start a row. It covers an election and a takeover, which
+/// take at most 10 s, three times.
 const ROW_DEADLINE: Duration = Duration::from_secs(30);
-/// Maximum number of alarms about failed restores. It equals the maximum number of presets, because each preset has one alarm.
+/// Maximum number of alarms about failed restores. It equals the maximum number of presets, because
+/// each preset has one alarm.
 const FAILURE_ALARMS_MAX: usize = 200;
 
 impl Machine {
-    /// Advances the restores if the entry has changed a command. A new configuration can also end a command that is `written`.
+    /// Advances the restores if the entry has changed a command. A new configuration can also end a
+    /// command that is `written`.
     pub(crate) fn update_restores(&mut self, effects: &mut Vec<Effect>) {
-        if !self.restores.is_empty() && effects.iter().any(|effect| matches!(effect, Effect::CommandChanged { .. } | Effect::SiteChanged)) {
+        if !self.restores.is_empty()
+            && effects
+                .iter()
+                .any(|effect| matches!(effect, Effect::CommandChanged { .. } | Effect::SiteChanged))
+        {
             self.advance_restores(effects);
         }
     }
@@ -34,13 +42,15 @@ impl Machine {
             self.copy_results(index);
             self.advance_restore(index, effects);
         }
-        // A new row may have superseded a command of a restore that has ended. Running restores have no tags in common.
+        // A new row may have superseded a command of a restore that has ended. Running restores
+        // have no tags in common.
         for index in 0..self.restores.len() {
             self.copy_results(index);
         }
     }
 
-    /// Fails all running restores after a disaster recovery. The previous cluster may have written further rows.
+    /// Fails all running restores after a disaster recovery. The previous cluster may have written
+    /// further rows.
     pub(crate) fn fail_restores_after_recovery(&mut self, effects: &mut Vec<Effect>) {
         for index in 0..self.restores.len() {
             let error = (ErrorCode::Cancelled, msg!(restore_ended_by_recovery));
@@ -50,8 +60,14 @@ impl Machine {
 
     /// Copies the state of the commands that were in progress into a restore.
     fn copy_results(&mut self, index: usize) {
-        let Some(restore) = self.restores.get(index) else { return };
-        let in_progress = restore.results.iter().enumerate().filter(|(_, result)| !result.is_ended);
+        let Some(restore) = self.restores.get(index) else {
+            return;
+        };
+        let in_progress = restore
+            .results
+            .iter()
+            .enumerate()
+            .filter(|(_, result)| !result.is_ended);
         let changed: Vec<(usize, RowResult)> = in_progress
             .map(|(row, _)| (row, self.command_result(&restore.request.command_id(row))))
             .filter(|(row, result)| restore.results[*row] != *result)
@@ -63,24 +79,51 @@ impl Machine {
 
     fn command_result(&self, id: &CommandId) -> RowResult {
         // A command in progress is never evicted, so only a corrupt state lacks the record.
-        self.commands.get(id).map_or(RowResult { state: CommandState::Unknown, is_ended: true, error: None }, |record| RowResult {
-            state: record.state(),
-            is_ended: !self.commands.is_outstanding(record),
-            error: record.error.clone(),
-        })
+        self.commands.get(id).map_or(
+            RowResult {
+                state: CommandState::Unknown,
+                is_ended: true,
+                error: None,
+            },
+            |record| RowResult {
+                state: record.state(),
+                is_ended: !self.commands.is_outstanding(record),
+                error: record.error.clone(),
+            },
+        )
     }
 
-    /// Submits rows until one must be waited for, and ends the restore if a row has failed or all rows have succeeded.
+    /// Submits rows until one must be waited for, and ends the restore if a row has failed or all
+    /// rows have succeeded.
     fn advance_restore(&mut self, index: usize, effects: &mut Vec<Effect>) {
-        while let Some(restore) = self.restores.get(index).filter(|restore| restore.state == RestoreState::Running).cloned() {
+        while let Some(restore) = self
+            .restores
+            .get(index)
+            .filter(|restore| restore.state == RestoreState::Running)
+            .cloned()
+        {
             let (rows, results) = (&restore.request.rows, &restore.results);
-            if let Some((row, result)) = rows.iter().zip(results).find(|(_, result)| result.is_failure()) {
-                let (code, cause) = result.error.clone().unwrap_or_else(|| (ErrorCode::OutcomeUnknown, result.state.to_message()));
-                let message = if cause.as_stored().contains(row.tag.as_str()) { cause } else { joined!(row.tag, ": ", cause) };
+            if let Some((row, result)) = rows
+                .iter()
+                .zip(results)
+                .find(|(_, result)| result.is_failure())
+            {
+                let (code, cause) = result
+                    .error
+                    .clone()
+                    .unwrap_or_else(|| (ErrorCode::OutcomeUnknown, result.state.to_message()));
+                let message = if cause.as_stored().contains(row.tag.as_str()) {
+                    cause
+                } else {
+                    joined!(row.tag, ": ", cause)
+                };
                 self.fail_restore(index, (code, message), effects);
                 return;
             }
-            if self.suspension(&Work::Restore(restore.request.id)).is_some() {
+            if self
+                .suspension(&Work::Restore(restore.request.id))
+                .is_some()
+            {
                 return;
             }
             if results.len() >= rows.len() {
@@ -89,30 +132,53 @@ impl Machine {
                 }
                 return;
             }
-            if rows.iter().zip(results).any(|(row, result)| row.wait && !result.is_ended) {
+            if rows
+                .iter()
+                .zip(results)
+                .any(|(row, result)| row.wait && !result.is_ended)
+            {
                 return;
             }
-            let result = self.submit_next_row(&restore, effects).unwrap_or_else(|rejection| RowResult {
-                state: CommandState::Rejected,
-                is_ended: true,
-                error: Some((rejection.code, self.stored(rejection.message, MESSAGE_LEN_MAX))),
-            });
+            let result = self
+                .submit_next_row(&restore, effects)
+                .unwrap_or_else(|rejection| RowResult {
+                    state: CommandState::Rejected,
+                    is_ended: true,
+                    error: Some((
+                        rejection.code,
+                        self.stored(rejection.message, MESSAGE_LEN_MAX),
+                    )),
+                });
             // Without this reference, the record is changed in place.
             drop(restore);
-            Arc::make_mut(&mut self.restores[index]).results.push(result);
+            Arc::make_mut(&mut self.restores[index])
+                .results
+                .push(result);
         }
     }
 
-    /// Authorizes the next row for the user who started the restore, and submits it as a setpoint command.
-    fn submit_next_row(&mut self, restore: &Restore, effects: &mut Vec<Effect>) -> Result<RowResult, Rejection> {
+    /// Authorizes the next row for the user who started the restore, and submits it as a setpoint
+    /// command.
+    fn submit_next_row(
+        &mut self,
+        restore: &Restore,
+        effects: &mut Vec<Effect>,
+    ) -> Result<RowResult, Rejection> {
         let number = restore.results.len();
-        let row = restore.request.rows.get(number).ok_or_else(|| Rejection::new(ErrorCode::Internal, msg!(restore_has_no_row)))?;
+        let row = restore
+            .request
+            .rows
+            .get(number)
+            .ok_or_else(|| Rejection::new(ErrorCode::Internal, msg!(restore_has_no_row)))?;
         if let Some((code, message)) = self.unit_refusal(row) {
             return Err(Rejection::new(code, message));
         }
         let id = restore.request.command_id(number);
         if self.commands.get(&id).is_some() {
-            return Err(Rejection::new(ErrorCode::CommandIdReused, msg!(row_id_in_use, id)));
+            return Err(Rejection::new(
+                ErrorCode::CommandIdReused,
+                msg!(row_id_in_use, id),
+            ));
         }
         let request = SetpointRequest {
             id,
@@ -123,11 +189,25 @@ impl Machine {
             ramp_per_s: None,
         };
         let identity = self.authorize_later_setpoint(restore.caller.as_ref(), &request)?;
-        let kind = if restore.request.undoes.is_some() { "undo of preset" } else { "preset" };
+        let kind = if restore.request.undoes.is_some() {
+            "undo of preset"
+        } else {
+            "preset"
+        };
         let separator = if restore.reason.is_empty() { "" } else { ": " };
-        let reason = truncate(format!("{kind} {}{separator}{}", restore.request.preset, restore.reason), REASON_LEN_MAX);
+        let reason = truncate(
+            format!(
+                "{kind} {}{separator}{}",
+                restore.request.preset, restore.reason
+            ),
+            REASON_LEN_MAX,
+        );
         let outer_identity = std::mem::replace(&mut self.audit_identity, identity);
-        let reply = self.submit_setpoint(request, RequestOrigin::new(restore.actor.clone(), reason), effects);
+        let reply = self.submit_setpoint(
+            request,
+            RequestOrigin::new(restore.actor.clone(), reason),
+            effects,
+        );
         self.audit_identity = outer_identity;
         reply.map(|_| self.command_result(&id))
     }
@@ -139,37 +219,77 @@ impl Machine {
         request: &SetpointRequest,
     ) -> Result<Option<AuditIdentity>, Rejection> {
         let Some(caller) = caller else {
-            let rejection = || Rejection::new(ErrorCode::ProofNeeded, msg!(authentication_turned_on));
-            return if self.requires_auth() { Err(rejection()) } else { Ok(None) };
+            let rejection =
+                || Rejection::new(ErrorCode::ProofNeeded, msg!(authentication_turned_on));
+            return if self.requires_auth() {
+                Err(rejection())
+            } else {
+                Ok(None)
+            };
         };
         let identity = self.identify_starter(&caller.authentication)?;
         self.authorize_operation(&identity, &Operation::Setpoint(request.clone()), self.time)?;
-        let audit_identity = AuditIdentity::new(&identity.name, &identity.auth_method(), &caller.from);
-        Ok(Some(AuditIdentity { credential: identity.credential.map(Credential::id), ..audit_identity }))
+        let audit_identity =
+            AuditIdentity::new(&identity.name, &identity.auth_method(), &caller.from);
+        Ok(Some(AuditIdentity {
+            credential: identity.credential.map(Credential::id),
+            ..audit_identity
+        }))
     }
 
-    /// Identifies the user who started a restore. A login session that has expired still counts, because a session is idle after half an
-    /// hour and a ramp can take much longer. A revoked session or token, an expired token and a disabled user do not count.
+    /// Identifies the user who started a restore. A login session that has expired still counts,
+    /// because a session is idle after half an hour and a ramp can take much longer. A revoked
+    /// session or token, an expired token and a disabled user do not count.
     fn identify_starter(&self, authentication: &Authentication) -> Result<Identity<'_>, Rejection> {
         if let Authentication::Credential(id) = authentication
-            && let Some(session) = self.access.credentials.get(id).filter(|stored| stored.is_session() && stored.revoked.is_none())
+            && let Some(session) = self
+                .access
+                .credentials
+                .get(id)
+                .filter(|stored| stored.is_session() && stored.revoked.is_none())
             && let Ok(identity) = self.credential_identity(session)
-            && identity.user.is_some_and(|user| !user.disabled && user.created <= session.created)
+            && identity
+                .user
+                .is_some_and(|user| !user.disabled && user.created <= session.created)
         {
             return Ok(identity);
         }
         self.identify(authentication, self.time)
     }
 
-    /// Ends a running restore as failed, and raises `system/restore-failed/PRESET`. The alarm clears when it is acknowledged.
-    fn fail_restore(&mut self, index: usize, (code, message): (ErrorCode, Message), effects: &mut Vec<Effect>) {
-        let Some(restore) = self.restores.get(index).filter(|restore| restore.state == RestoreState::Running) else { return };
-        let text = msg!(restore_failed, restore.request.preset, restore.actor, message);
+    /// Ends a running restore as failed, and raises `system/restore-failed/PRESET`. The alarm
+    /// clears when it is acknowledged.
+    fn fail_restore(
+        &mut self,
+        index: usize,
+        (code, message): (ErrorCode, Message),
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(restore) = self
+            .restores
+            .get(index)
+            .filter(|restore| restore.state == RestoreState::Running)
+        else {
+            return;
+        };
+        let text = msg!(
+            restore_failed,
+            restore.request.preset,
+            restore.actor,
+            message
+        );
         let prefix = format!("system/{RESTORE_FAILED}/");
         let alarm = AlarmId::parse(&format!("{prefix}{}", restore.request.preset));
-        self.end_restore(index, RestoreState::Failed, Some((code, message)), (SYSTEM_ACTOR, ""));
+        self.end_restore(
+            index,
+            RestoreState::Failed,
+            Some((code, message)),
+            (SYSTEM_ACTOR, ""),
+        );
         let stored = self.alarms.ids_with_prefix(&prefix);
-        if let Some(alarm) = alarm.filter(|alarm| stored.len() < FAILURE_ALARMS_MAX || stored.contains(alarm)) {
+        if let Some(alarm) =
+            alarm.filter(|alarm| stored.len() < FAILURE_ALARMS_MAX || stored.contains(alarm))
+        {
             // Each failure is a new occurrence with its own text.
             self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
             self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);

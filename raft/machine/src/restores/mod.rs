@@ -1,4 +1,5 @@
-//! Restores of presets: ordered rows that the state machine submits one after another as ordinary setpoint commands (ADR 0045).
+//! Restores of presets: ordered rows that the state machine submits one after another as ordinary
+//! setpoint commands (ADR 0045).
 //!
 //! ```text
 //!   start --> every row is checked --> running --+-- every row is verified or written --> done
@@ -6,8 +7,9 @@
 //!                 rejected                       '-- a user cancels it --> cancelled; its ramps are stopped
 //! ```
 //!
-//! This file has the records, and starts and cancels restores. `check` finds the refusals of a row, and `advance` submits the rows. A
-//! restore carries its own rows, so it does not depend on the stored preset.
+//! This file has the records, and starts and cancels restores. `check` finds the refusals of a row,
+//! and `advance` submits the rows. A restore carries its own rows, so it does not depend on the
+//! stored preset.
 
 mod advance;
 mod check;
@@ -18,15 +20,21 @@ use crate::cluster::time_correction::TimeStep;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, DETAIL_LEN_MAX, REASON_LEN_MAX};
 use crate::{FeatureLevel, Machine, RampOp, RequestOrigin};
-use labkeeper_model::{CommandId, CommandState, ErrorCode, Message, Name, Revision, TagPath, Timestamp, Value, joined, msg};
+use labkeeper_model::{
+    CommandId, CommandState, ErrorCode, Message, Name, Revision, TagPath, Timestamp, Value, joined,
+    msg,
+};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
-/// Maximum number of rows. With names of usual length, they fill the 64 KiB of a stored preset. One log entry checks all rows.
+/// Maximum number of rows. With names of usual length, they fill the 64 KiB of a stored preset. One
+/// log entry checks all rows.
 pub const RESTORE_ROWS_MAX: usize = 500;
-/// Maximum number of stored restores. Each can be undone while it is stored. They usually take 100 kB, and at most 40 MB.
+/// Maximum number of stored restores. Each can be undone while it is stored. They usually take
+/// 100 kB, and at most 40 MB.
 pub const RESTORES_MAX: usize = 20;
-/// Maximum number of restores that are running or have a command in progress. It is below [`RESTORES_MAX`], so none of them is evicted.
+/// Maximum number of restores that are running or have a command in progress. It is below
+/// [`RESTORES_MAX`], so none of them is evicted.
 pub const ACTIVE_RESTORES_MAX: usize = 10;
 
 /// One setpoint of a restore.
@@ -34,13 +42,15 @@ pub const ACTIVE_RESTORES_MAX: usize = 10;
 pub struct RestoreRow {
     pub tag: TagPath,
     pub value: Value,
-    /// The unit that the tag must have. In a request, an empty unit stands for the tag's current unit.
+    /// The unit that the tag must have. In a request, an empty unit stands for the tag's current
+    /// unit.
     pub unit: String,
     /// Whether the next row waits until this row's command has ended.
     pub wait: bool,
     /// The tag's value before the restore, for an undo.
     pub before: Option<Value>,
-    /// The revision of the tag's setpoint before the restore. The row fails if the tag is set in the meantime.
+    /// The revision of the tag's setpoint before the restore. The row fails if the tag is set in
+    /// the meantime.
     pub revision: Revision,
 }
 
@@ -55,7 +65,8 @@ pub struct RestoreRequest {
     /// The request is rejected if it is committed after this time.
     pub deadline: Timestamp,
     pub rows: Vec<RestoreRow>,
-    /// The preset's other rows whose values the lab already had. They are never written, but are checked after an outage.
+    /// The preset's other rows whose values the lab already had. They are never written, but are
+    /// checked after an outage.
     pub equal_rows: Vec<RestoreRow>,
 }
 
@@ -63,7 +74,10 @@ impl RestoreRequest {
     /// Returns the id of a row's command.
     #[must_use]
     pub fn command_id(&self, row: usize) -> CommandId {
-        let hash = Sha256::new().chain_update(self.id.0).chain_update((row as u64).to_be_bytes()).finalize();
+        let hash = Sha256::new()
+            .chain_update(self.id.0)
+            .chain_update((row as u64).to_be_bytes())
+            .finalize();
         CommandId(std::array::from_fn(|index| hash[index]))
     }
 
@@ -72,10 +86,15 @@ impl RestoreRequest {
         format!("preset {}", self.preset)
     }
 
-    /// Returns whether two requests write the same values. The other fields depend on the node that received the request.
+    /// Returns whether two requests write the same values. The other fields depend on the node that
+    /// received the request.
     fn is_retry_of(&self, stored: &Self) -> bool {
-        let is_same = |(a, b): (&RestoreRow, &RestoreRow)| a.tag == b.tag && a.value == b.value && a.wait == b.wait;
-        self.preset == stored.preset && self.rows.len() == stored.rows.len() && self.rows.iter().zip(&stored.rows).all(is_same)
+        let is_same = |(a, b): (&RestoreRow, &RestoreRow)| {
+            a.tag == b.tag && a.value == b.value && a.wait == b.wait
+        };
+        self.preset == stored.preset
+            && self.rows.len() == stored.rows.len()
+            && self.rows.iter().zip(&stored.rows).all(is_same)
     }
 }
 
@@ -142,7 +161,9 @@ impl Restore {
     }
 
     pub(crate) fn correct_times(&mut self, step: TimeStep) {
-        std::iter::once(&mut self.started).chain(&mut self.ended).for_each(|time| step.adjust_date(time));
+        std::iter::once(&mut self.started)
+            .chain(&mut self.ended)
+            .for_each(|time| step.adjust_date(time));
     }
 }
 
@@ -158,7 +179,9 @@ impl Machine {
 
     #[must_use]
     pub fn find_restore(&self, id: &CommandId) -> Option<&Arc<Restore>> {
-        self.restores.iter().find(|restore| restore.request.id == *id)
+        self.restores
+            .iter()
+            .find(|restore| restore.request.id == *id)
     }
 
     pub(crate) fn start_restore(
@@ -168,23 +191,43 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.check_restore_origin(&origin)?;
-        if self.find_restore(&request.id).is_some_and(|stored| request.is_retry_of(&stored.request)) {
+        if self
+            .find_restore(&request.id)
+            .is_some_and(|stored| request.is_retry_of(&stored.request))
+        {
             return Ok(Reply::Done);
         }
         self.check_restore(&request, &origin.actor)?;
-        request.equal_rows.truncate(RESTORE_ROWS_MAX.saturating_sub(request.rows.len()));
+        request
+            .equal_rows
+            .truncate(RESTORE_ROWS_MAX.saturating_sub(request.rows.len()));
         for row in &mut request.rows {
-            row.unit = self.site.tag(&row.tag).map(|(_, spec)| spec.unit.clone()).unwrap_or_default();
+            row.unit = self
+                .site
+                .tag(&row.tag)
+                .map(|(_, spec)| spec.unit.clone())
+                .unwrap_or_default();
         }
         if self.restores.len() >= RESTORES_MAX
-            && let Some(oldest) = self.restores.iter().position(|restore| !restore.is_active())
+            && let Some(oldest) = self
+                .restores
+                .iter()
+                .position(|restore| !restore.is_active())
         {
             self.restores.remove(oldest);
         }
         let RequestOrigin { actor, reason, .. } = origin;
-        let undo = request.undoes.map_or_else(Message::default, |undone| msg!(to_undo_restore, undone));
+        let undo = request
+            .undoes
+            .map_or_else(Message::default, |undone| msg!(to_undo_restore, undone));
         let detail = msg!(restore_started, request.id, request.rows.len(), undo);
-        self.write_audit(AuditEvent { actor: &actor, action: "preset", target: &request.audit_target(), detail, reason: &reason });
+        self.write_audit(AuditEvent {
+            actor: &actor,
+            action: "preset",
+            target: &request.audit_target(),
+            detail,
+            reason: &reason,
+        });
         self.restores.push(Arc::new(Restore {
             request: Arc::new(request),
             actor,
@@ -200,20 +243,44 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Ends a running restore, and stops the ramps of its commands. A failed restore may have such ramps too.
-    pub(crate) fn cancel_restore(&mut self, id: &CommandId, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    /// Ends a running restore, and stops the ramps of its commands. A failed restore may have such
+    /// ramps too.
+    pub(crate) fn cancel_restore(
+        &mut self,
+        id: &CommandId,
+        origin: &RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         self.check_restore_origin(origin)?;
-        let Some(index) = self.restores.iter().position(|restore| restore.request.id == *id) else {
-            return Err(Rejection::new(ErrorCode::UnknownRestore, msg!(unknown_restore, id)));
+        let Some(index) = self
+            .restores
+            .iter()
+            .position(|restore| restore.request.id == *id)
+        else {
+            return Err(Rejection::new(
+                ErrorCode::UnknownRestore,
+                msg!(unknown_restore, id),
+            ));
         };
         let RequestOrigin { actor, reason, .. } = origin;
         let error = (ErrorCode::Cancelled, msg!(cancelled_by, actor));
-        self.end_restore(index, RestoreState::Cancelled, Some(error), (actor.as_str(), reason.as_str()));
+        self.end_restore(
+            index,
+            RestoreState::Cancelled,
+            Some(error),
+            (actor.as_str(), reason.as_str()),
+        );
         let request = Arc::clone(&self.restores[index].request);
         for (number, row) in request.rows.iter().enumerate() {
             if self.outstanding_setpoint_command(&row.tag) == Some(request.command_id(number)) {
-                // This is rejected for a command without a ramp. Such a command may have been sent already, so it runs to its end.
-                let _ = self.ramp_op(&row.tag, RampOp::Stop, (actor.as_str(), reason.as_str()), effects);
+                // This is rejected for a command without a ramp. Such a command may have been sent
+                // already, so it runs to its end.
+                let _ = self.ramp_op(
+                    &row.tag,
+                    RampOp::Stop,
+                    (actor.as_str(), reason.as_str()),
+                    effects,
+                );
             }
         }
         Ok(Reply::Done)
@@ -221,31 +288,75 @@ impl Machine {
 
     fn check_restore_origin(&self, origin: &RequestOrigin) -> Result<(), Rejection> {
         if self.feature_level < FeatureLevel::Three {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(restores_need_level_3)));
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(restores_need_level_3),
+            ));
         }
         text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", &origin.reason, REASON_LEN_MAX)
     }
 
     /// Ends a restore and writes the audit entry. It does nothing if the restore has already ended.
-    fn end_restore(&mut self, index: usize, state: RestoreState, error: Option<(ErrorCode, Message)>, (actor, reason): (&str, &str)) {
+    fn end_restore(
+        &mut self,
+        index: usize,
+        state: RestoreState,
+        error: Option<(ErrorCode, Message)>,
+        (actor, reason): (&str, &str),
+    ) {
         let now = self.time;
         let error = error.map(|(code, message)| (code, self.stored(message, DETAIL_LEN_MAX)));
-        let Some(stored) = self.restores.get_mut(index).filter(|restore| restore.state == RestoreState::Running) else { return };
+        let Some(stored) = self
+            .restores
+            .get_mut(index)
+            .filter(|restore| restore.state == RestoreState::Running)
+        else {
+            return;
+        };
         let restore = Arc::make_mut(stored);
         let request = Arc::clone(&restore.request);
-        let cause = error.as_ref().map_or_else(Message::default, |(_, message)| joined!(": ", message));
+        let cause = error
+            .as_ref()
+            .map_or_else(Message::default, |(_, message)| joined!(": ", message));
         let (started, total) = (restore.results.len(), request.rows.len());
-        let detail = msg!(restore_ended, request.id, state.as_str(), started, total, cause);
+        let detail = msg!(
+            restore_ended,
+            request.id,
+            state.as_str(),
+            started,
+            total,
+            cause
+        );
         restore.state = state;
         restore.ended = Some(now);
         restore.error = error;
-        self.write_audit(AuditEvent { actor, action: "preset", target: &request.audit_target(), detail, reason });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "preset",
+            target: &request.audit_target(),
+            detail,
+            reason,
+        });
     }
 }
 
-/// Returns the caller of the request that is being applied. A caller without a credential has used the admin socket.
+/// Returns the caller of the request that is being applied. A caller without a credential has used
+/// the admin socket.
 pub(crate) fn caller_of(identity: &AuditIdentity) -> AuthenticatedCaller {
-    let local = || Authentication::Local(identity.actor.strip_prefix("local:").unwrap_or(&identity.actor).to_owned());
-    AuthenticatedCaller { authentication: identity.credential.map_or_else(local, Authentication::Credential), from: identity.from.clone() }
+    let local = || {
+        Authentication::Local(
+            identity
+                .actor
+                .strip_prefix("local:")
+                .unwrap_or(&identity.actor)
+                .to_owned(),
+        )
+    };
+    AuthenticatedCaller {
+        authentication: identity
+            .credential
+            .map_or_else(local, Authentication::Credential),
+        from: identity.from.clone(),
+    }
 }

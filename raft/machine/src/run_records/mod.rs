@@ -1,4 +1,5 @@
-//! The records of runs, and the queue of each program (ADR 0083). All of this applies from feature level 4 on.
+//! The records of runs, and the queue of each program (ADR 0083). All of this applies from feature
+//! level 4 on.
 //!
 //! ```text
 //!   queued ── the program is idle ──► starting ── it opens its journal ──► running ── the journal ends ──► done, stopped or failed
@@ -6,8 +7,9 @@
 //!      └──────────── a stop ─────────────┴──► cancelled
 //! ```
 //!
-//! A start through the tag `running`, and a run that a client executes itself, begin at `running`. This file has the records and their
-//! table. `operation` executes the requests of users, and `queue` follows the programs. Rows are not part of the state.
+//! A start through the tag `running`, and a run that a client executes itself, begin at `running`.
+//! This file has the records and their table. `operation` executes the requests of users, and
+//! `queue` follows the programs. Rows are not part of the state.
 
 mod operation;
 mod parameters;
@@ -30,11 +32,13 @@ use std::sync::Arc;
 
 /// Maximum number of records. It is enough for ten years of 25 runs a day.
 pub const RUN_RECORDS_MAX: usize = 100_000;
-/// Maximum size of all records. A record with five parameters takes 650 bytes, so usual records reach both limits together.
+/// Maximum size of all records. A record with five parameters takes 650 bytes, so usual records
+/// reach both limits together.
 pub const RUN_RECORDS_BYTES_MAX: usize = 64 << 20;
 /// The memory that a record takes in addition to its texts and parameters.
 const RECORD_OVERHEAD_BYTES: usize = 250;
-/// The share of either limit at which an alarm asks users to delete runs. It leaves a year at the rate above.
+/// The share of either limit at which an alarm asks users to delete runs. It leaves a year at the
+/// rate above.
 const ALMOST_FULL_PERCENT: usize = 90;
 const ALMOST_FULL_ALARM: &str = "system/runs-full/site";
 
@@ -52,7 +56,15 @@ pub enum RunState {
 }
 
 impl RunState {
-    pub const ALL: [Self; 7] = [Self::Queued, Self::Starting, Self::Running, Self::Done, Self::Failed, Self::Stopped, Self::Cancelled];
+    pub const ALL: [Self; 7] = [
+        Self::Queued,
+        Self::Starting,
+        Self::Running,
+        Self::Done,
+        Self::Failed,
+        Self::Stopped,
+        Self::Cancelled,
+    ];
 
     /// Returns the stable name that clients see and snapshots store.
     #[must_use]
@@ -83,16 +95,19 @@ impl RunState {
 #[derive(Clone, Debug, PartialEq)]
 pub struct RunRecord {
     pub id: u64,
-    /// For a program, it is also the id of the command that sets `running`, and the id of the journal.
+    /// For a program, it is also the id of the command that sets `running`, and the id of the
+    /// journal.
     pub request_id: CommandId,
-    /// A hash of the original request, which identifies a retry after an edit. `None` for a start through the tag `running`.
+    /// A hash of the original request, which identifies a retry after an edit. `None` for a start
+    /// through the tag `running`.
     pub request_hash: Option<u64>,
     pub program: Option<Name>,
     pub segment: Option<Name>,
     pub label: String,
     pub parameters: Parameters,
     pub user: String,
-    /// The credential under which a queued run will be authorized; `None` for an unauthenticated client.
+    /// The credential under which a queued run will be authorized; `None` for an unauthenticated
+    /// client.
     pub caller: Option<AuthenticatedCaller>,
     pub reason: String,
     pub code: String,
@@ -131,7 +146,8 @@ impl RunRecord {
         }
     }
 
-    /// Returns the part of the site on which the named caller needs a permission in order to change the run.
+    /// Returns the part of the site on which the named caller needs a permission in order to change
+    /// the run.
     #[must_use]
     pub fn access_target(&self, caller: &str) -> AccessTarget {
         match (&self.program, &self.segment) {
@@ -142,7 +158,8 @@ impl RunRecord {
         }
     }
 
-    /// Returns the target of the run's audit entries, which decides the area whose operators may read them.
+    /// Returns the target of the run's audit entries, which decides the area whose operators may
+    /// read them.
     fn audit_target(&self) -> String {
         match self.access_target(SYSTEM_ACTOR) {
             AccessTarget::Scope(scope) => scope.to_string(),
@@ -151,8 +168,17 @@ impl RunRecord {
     }
 
     fn bytes(&self) -> usize {
-        let texts = [self.label.as_str(), &self.user, &self.reason, &self.code, self.message.as_stored(), &self.warning];
-        RECORD_OVERHEAD_BYTES + texts.iter().map(|text| text.len()).sum::<usize>() + parameters::bytes(&self.parameters)
+        let texts = [
+            self.label.as_str(),
+            &self.user,
+            &self.reason,
+            &self.code,
+            self.message.as_stored(),
+            &self.warning,
+        ];
+        RECORD_OVERHEAD_BYTES
+            + texts.iter().map(|text| text.len()).sum::<usize>()
+            + parameters::bytes(&self.parameters)
     }
 }
 
@@ -165,7 +191,8 @@ pub struct RunQueue {
     pub waiting: Vec<u64>,
     /// Why no queued run starts; `None` unless the queue is paused.
     pub pause: Option<Message>,
-    /// The latest `running = true` command that belongs to the current or last run. Only another command asks for a new run.
+    /// The latest `running = true` command that belongs to the current or last run. Only another
+    /// command asks for a new run.
     pub last_start: Option<CommandId>,
 }
 
@@ -187,7 +214,10 @@ pub struct RunRecords {
 impl RunRecords {
     /// Creates a table without queues and deadlines.
     pub fn new(last_id: u64, records: impl IntoIterator<Item = RunRecord>) -> Self {
-        let mut table = Self { last_id, ..Self::default() };
+        let mut table = Self {
+            last_id,
+            ..Self::default()
+        };
         records.into_iter().for_each(|record| table.insert(record));
         table
     }
@@ -271,7 +301,9 @@ impl RunRecords {
     }
 
     pub(crate) fn correct_times(&mut self, step: TimeStep) {
-        self.deadlines.values_mut().for_each(|deadline| step.adjust_timer(deadline));
+        self.deadlines
+            .values_mut()
+            .for_each(|deadline| step.adjust_timer(deadline));
     }
 }
 
@@ -290,7 +322,14 @@ impl Machine {
     fn add_run_record(&mut self, record: RunRecord, effects: &mut Vec<Effect>) {
         self.run_records.insert(record);
         while self.run_records.is_above(100) {
-            let Some(oldest) = self.run_records.iter().find(|record| record.state.has_ended()).cloned() else { break };
+            let Some(oldest) = self
+                .run_records
+                .iter()
+                .find(|record| record.state.has_ended())
+                .cloned()
+            else {
+                break;
+            };
             self.run_records.remove(oldest.id);
             self.audit_run(&oldest, msg!(run_dropped), (SYSTEM_ACTOR, ""));
         }
@@ -300,13 +339,26 @@ impl Machine {
     fn update_runs_full_alarm(&mut self, effects: &mut Vec<Effect>) {
         if let Some(alarm) = AlarmId::parse(ALMOST_FULL_ALARM) {
             let is_almost_full = self.run_records.is_above(ALMOST_FULL_PERCENT);
-            self.set_internal_alarm(&alarm, is_almost_full, Priority::Medium, msg!(runs_almost_full, ALMOST_FULL_PERCENT), effects);
+            self.set_internal_alarm(
+                &alarm,
+                is_almost_full,
+                Priority::Medium,
+                msg!(runs_almost_full, ALMOST_FULL_PERCENT),
+                effects,
+            );
         }
     }
 
-    /// Gives a run its final state, and takes it out of its queue. It does nothing if the run has already ended.
+    /// Gives a run its final state, and takes it out of its queue. It does nothing if the run has
+    /// already ended.
     fn end_run(&mut self, id: u64, state: RunState, message: Message, by: (&str, &str)) {
-        let Some(record) = self.run_record(id).filter(|record| !record.state.has_ended()).cloned() else { return };
+        let Some(record) = self
+            .run_record(id)
+            .filter(|record| !record.state.has_ended())
+            .cloned()
+        else {
+            return;
+        };
         if let Some(program) = &record.program {
             let queue = self.run_records.queue_mut(program);
             queue.waiting.retain(|waiting| *waiting != id);
@@ -314,7 +366,11 @@ impl Machine {
         }
         self.run_records.deadlines.remove(&id);
         let (message, now) = (self.stored(message, DETAIL_LEN_MAX), self.time);
-        let separator = if message.as_stored().is_empty() { "" } else { ": " };
+        let separator = if message.as_stored().is_empty() {
+            ""
+        } else {
+            ": "
+        };
         self.audit_run(&record, joined!(state.as_str(), separator, message), by);
         self.run_records.update(id, |record| {
             record.state = state;
@@ -326,15 +382,32 @@ impl Machine {
 
     fn audit_run(&mut self, record: &RunRecord, event: Message, (actor, reason): (&str, &str)) {
         let detail = msg!(run_event, record.id, event);
-        self.write_audit(AuditEvent { actor, action: "run", target: &record.audit_target(), detail, reason });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "run",
+            target: &record.audit_target(),
+            detail,
+            reason,
+        });
     }
 
     /// Fails the runs whose clients have stopped reporting.
     pub(crate) fn fire_run_timers(&mut self) {
-        let due: Vec<u64> = self.run_records.deadlines.iter().filter(|(_, deadline)| **deadline <= self.time).map(|(id, _)| *id).collect();
+        let due: Vec<u64> = self
+            .run_records
+            .deadlines
+            .iter()
+            .filter(|(_, deadline)| **deadline <= self.time)
+            .map(|(id, _)| *id)
+            .collect();
         for id in due {
             self.run_records.deadlines.remove(&id);
-            self.end_run(id, RunState::Failed, msg!(run_client_lost), (SYSTEM_ACTOR, ""));
+            self.end_run(
+                id,
+                RunState::Failed,
+                msg!(run_client_lost),
+                (SYSTEM_ACTOR, ""),
+            );
         }
     }
 }

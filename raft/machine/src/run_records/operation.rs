@@ -1,4 +1,5 @@
-//! Authorizes and executes the requests that start, change and delete runs. `run_record.proto` describes their fields.
+//! Authorizes and executes the requests that start, change and delete runs. `run_record.proto`
+//! describes their fields.
 
 use super::parameters::{self, Parameters};
 use super::{RunRecord, RunState};
@@ -18,13 +19,17 @@ use std::time::Duration;
 const LABEL_LEN_MAX: usize = 200;
 /// Maximum length of a code version. It equals the limit of a journal.
 const CODE_LEN_MAX: usize = 500;
-/// Maximum number of queued runs in a site. It fits a plate of 1,536 samples. Even the largest records then take half of their space.
+/// Maximum number of queued runs in a site. It fits a plate of 1,536 samples. Even the largest
+/// records then take half of their space.
 const QUEUED_RUNS_MAX: usize = 2_000;
-/// Maximum number of unfinished runs of clients. It is ten times the number of notebooks of a large lab.
+/// Maximum number of unfinished runs of clients. It is ten times the number of notebooks of a large
+/// lab.
 const CLIENT_RUNS_MAX: usize = 500;
-/// Maximum number of runs that one request deletes. Each gets an audit entry, and the state holds ten times as many entries.
+/// Maximum number of runs that one request deletes. Each gets an audit entry, and the state holds
+/// ten times as many entries.
 pub const DELETED_RUNS_MAX: usize = 1_000;
-/// How long a client's run lasts without a report. It covers ten of the Python client's reports, and the restart of a single node.
+/// How long a client's run lasts without a report. It covers ten of the Python client's reports,
+/// and the restart of a single node.
 const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, PartialEq)]
@@ -43,7 +48,11 @@ impl RunStart {
     /// Hashes the fields in which a retry must not differ.
     fn hash(&self) -> u64 {
         let program = self.program.as_ref().map_or("", Name::as_str);
-        let text = format!("{program} {} {}", text::quoted(&self.label), parameters::describe(&self.parameters));
+        let text = format!(
+            "{program} {} {}",
+            text::quoted(&self.label),
+            parameters::describe(&self.parameters)
+        );
         let hash = Sha256::digest(text);
         u64::from_be_bytes(std::array::from_fn(|index| hash[index]))
     }
@@ -92,7 +101,11 @@ impl RunOp {
                 parameters::check(&start.parameters)
             }
             Self::Edit(edit) => {
-                check_len("the label", edit.label.as_deref().unwrap_or_default(), LABEL_LEN_MAX)?;
+                check_len(
+                    "the label",
+                    edit.label.as_deref().unwrap_or_default(),
+                    LABEL_LEN_MAX,
+                )?;
                 parameters::check(&edit.parameters)
             }
             Self::Report(report) => {
@@ -100,9 +113,10 @@ impl RunOp {
                 check_len("the run's message", &report.message, DETAIL_LEN_MAX)?;
                 parameters::check(&report.parameters)
             }
-            Self::Delete { ids } if ids.len() > DELETED_RUNS_MAX => {
-                Err(Rejection::new(ErrorCode::TooLarge, msg!(too_many_runs_to_delete, DELETED_RUNS_MAX)))
-            }
+            Self::Delete { ids } if ids.len() > DELETED_RUNS_MAX => Err(Rejection::new(
+                ErrorCode::TooLarge,
+                msg!(too_many_runs_to_delete, DELETED_RUNS_MAX),
+            )),
             Self::Delete { .. } | Self::Stop { .. } | Self::SetPaused { .. } => Ok(()),
         }
     }
@@ -110,10 +124,19 @@ impl RunOp {
     /// Returns the action, target and verb for the audit entry of a refusal.
     pub(crate) fn audit_fields(&self) -> (&'static str, String, &'static str) {
         let (target, verb) = match self {
-            Self::Start(start) => (start.program.as_ref().map_or_else(|| "site".to_owned(), |name| format!("device/{name}")), "start"),
+            Self::Start(start) => (
+                start
+                    .program
+                    .as_ref()
+                    .map_or_else(|| "site".to_owned(), |name| format!("device/{name}")),
+                "start",
+            ),
             Self::Stop { id } => (format!("run {id}"), "stop"),
             Self::Edit(edit) => (format!("run {}", edit.id), "edit"),
-            Self::SetPaused { program, paused } => (format!("device/{program}"), if *paused { "pause" } else { "resume" }),
+            Self::SetPaused { program, paused } => (
+                format!("device/{program}"),
+                if *paused { "pause" } else { "resume" },
+            ),
             Self::Report(report) => (format!("run {}", report.id), "report"),
             Self::Delete { .. } => ("site".to_owned(), "delete"),
         };
@@ -122,37 +145,67 @@ impl RunOp {
 }
 
 fn wrong_state(record: &RunRecord, needed: Message) -> Rejection {
-    Rejection::new(ErrorCode::RunStateConflict, msg!(run_in_wrong_state, record.id, record.state.as_str(), needed))
+    Rejection::new(
+        ErrorCode::RunStateConflict,
+        msg!(run_in_wrong_state, record.id, record.state.as_str(), needed),
+    )
 }
 
 impl Machine {
-    pub(crate) fn authorize_run_op(&self, caller: &Identity<'_>, op: &RunOp) -> Result<(), Rejection> {
-        let operate = |scope: Scope| caller.require(Permission::Operate, &AccessTarget::Scope(scope));
+    pub(crate) fn authorize_run_op(
+        &self,
+        caller: &Identity<'_>,
+        op: &RunOp,
+    ) -> Result<(), Rejection> {
+        let operate =
+            |scope: Scope| caller.require(Permission::Operate, &AccessTarget::Scope(scope));
         let require_on = |id: u64, permission: Permission| {
-            self.run_record(id).map_or(Ok(()), |record| caller.require(permission, &record.access_target(&caller.name)))
+            self.run_record(id).map_or(Ok(()), |record| {
+                caller.require(permission, &record.access_target(&caller.name))
+            })
         };
         caller.require(Permission::Operate, &AccessTarget::Anywhere)?;
         match op {
-            RunOp::Start(RunStart { program: Some(program), .. }) | RunOp::SetPaused { program, .. } => {
-                operate(Scope::Device(program.clone()))
-            }
-            RunOp::Start(start) => start.segment.clone().map_or(Ok(()), |segment| operate(Scope::Segment(segment))),
+            RunOp::Start(RunStart {
+                program: Some(program),
+                ..
+            })
+            | RunOp::SetPaused { program, .. } => operate(Scope::Device(program.clone())),
+            RunOp::Start(start) => start
+                .segment
+                .clone()
+                .map_or(Ok(()), |segment| operate(Scope::Segment(segment))),
             RunOp::Stop { id } if self.is_stop_safe(*id) => Ok(()),
-            RunOp::Stop { id } | RunOp::Edit(RunEdit { id, .. }) | RunOp::Report(RunReport { id, .. }) => {
-                require_on(*id, Permission::Operate)
-            }
+            RunOp::Stop { id }
+            | RunOp::Edit(RunEdit { id, .. })
+            | RunOp::Report(RunReport { id, .. }) => require_on(*id, Permission::Operate),
             RunOp::Delete { ids } => ids.iter().try_for_each(|id| {
-                let is_own = self.run_record(*id).is_some_and(|record| record.user == caller.name);
-                require_on(*id, if is_own { Permission::Operate } else { Permission::Configure })
+                let is_own = self
+                    .run_record(*id)
+                    .is_some_and(|record| record.user == caller.name);
+                require_on(
+                    *id,
+                    if is_own {
+                        Permission::Operate
+                    } else {
+                        Permission::Configure
+                    },
+                )
             }),
         }
     }
 
     /// Returns whether stopping a run sets a safe value, which any operator may do.
     fn is_stop_safe(&self, id: u64) -> bool {
-        let started = self.run_record(id).filter(|record| record.state != RunState::Queued);
+        let started = self
+            .run_record(id)
+            .filter(|record| record.state != RunState::Queued);
         let tag = started.and_then(|record| self.running_tag(record.program.as_ref()?));
-        tag.is_some_and(|tag| self.site.tag(&tag).is_some_and(|(_, spec)| spec.is_safe(&Value::Bool(false))))
+        tag.is_some_and(|tag| {
+            self.site
+                .tag(&tag)
+                .is_some_and(|(_, spec)| spec.is_safe(&Value::Bool(false)))
+        })
     }
 
     /// Checks that the site keeps records of runs.
@@ -161,12 +214,20 @@ impl Machine {
     /// Fails below feature level 4.
     pub fn check_has_run_records(&self) -> Result<(), Rejection> {
         if self.feature_level < FeatureLevel::Four {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(run_records_need_level_4)));
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(run_records_need_level_4),
+            ));
         }
         Ok(())
     }
 
-    pub(crate) fn run_op(&mut self, op: RunOp, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn run_op(
+        &mut self,
+        op: RunOp,
+        origin: &RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         self.check_has_run_records()?;
         check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
@@ -175,7 +236,9 @@ impl Machine {
             RunOp::Start(start) => self.start_run(start, origin, effects)?,
             RunOp::Stop { id } => self.stop_run(id, origin, effects)?,
             RunOp::Edit(edit) => self.edit_run(edit, origin)?,
-            RunOp::SetPaused { program, paused } => self.set_queue_paused(&program, paused, origin, effects)?,
+            RunOp::SetPaused { program, paused } => {
+                self.set_queue_paused(&program, paused, origin, effects)?
+            }
             RunOp::Report(report) => self.report_run(report, &origin.actor)?,
             RunOp::Delete { ids } => self.delete_runs(&ids, origin, effects)?,
         }
@@ -183,17 +246,32 @@ impl Machine {
     }
 
     fn known_run(&self, id: u64) -> Result<Arc<RunRecord>, Rejection> {
-        self.run_record(id).cloned().ok_or_else(|| Rejection::new(ErrorCode::UnknownRun, msg!(unknown_run, id)))
+        self.run_record(id)
+            .cloned()
+            .ok_or_else(|| Rejection::new(ErrorCode::UnknownRun, msg!(unknown_run, id)))
     }
 
-    fn start_run(&mut self, start: RunStart, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
+    fn start_run(
+        &mut self,
+        start: RunStart,
+        origin: &RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Rejection> {
         if start.request_id == CommandId([0; 16]) {
-            return Err(Rejection::new(ErrorCode::BadCommandId, msg!(command_id_is_zero)));
+            return Err(Rejection::new(
+                ErrorCode::BadCommandId,
+                msg!(command_id_is_zero),
+            ));
         }
         let request_hash = Some(start.hash());
         match self.run_records.by_request(&start.request_id) {
             Some(stored) if stored.request_hash == request_hash => return Ok(()),
-            Some(stored) => return Err(Rejection::new(ErrorCode::CommandIdReused, msg!(run_key_reused, stored.id))),
+            Some(stored) => {
+                return Err(Rejection::new(
+                    ErrorCode::CommandIdReused,
+                    msg!(run_key_reused, stored.id),
+                ));
+            }
             None => {}
         }
         let record = RunRecord {
@@ -207,7 +285,14 @@ impl Machine {
         };
         match start.program {
             Some(program) => self.request_program_run(&program, record, start.queue, effects),
-            None => self.open_client_run(RunRecord { segment: start.segment, code: start.code, ..record }, effects),
+            None => self.open_client_run(
+                RunRecord {
+                    segment: start.segment,
+                    code: start.code,
+                    ..record
+                },
+                effects,
+            ),
         }
     }
 
@@ -225,17 +310,38 @@ impl Machine {
         let parameters = self.admit_run(program, &record)?;
         if must_wait {
             if !may_wait {
-                return Err(Rejection::new(ErrorCode::ProgramBusy, msg!(program_busy, program)));
+                return Err(Rejection::new(
+                    ErrorCode::ProgramBusy,
+                    msg!(program_busy, program),
+                ));
             }
             if self.needs_selection_to_start(program) {
-                return Err(Rejection::new(ErrorCode::ProgramBusy, msg!(selected_start_cannot_wait, program)));
+                return Err(Rejection::new(
+                    ErrorCode::ProgramBusy,
+                    msg!(selected_start_cannot_wait, program),
+                ));
             }
-            if self.run_records.queues.values().map(|queue| queue.waiting.len()).sum::<usize>() >= QUEUED_RUNS_MAX {
-                return Err(Rejection::new(ErrorCode::TooLarge, msg!(too_many_queued_runs, QUEUED_RUNS_MAX)));
+            if self
+                .run_records
+                .queues
+                .values()
+                .map(|queue| queue.waiting.len())
+                .sum::<usize>()
+                >= QUEUED_RUNS_MAX
+            {
+                return Err(Rejection::new(
+                    ErrorCode::TooLarge,
+                    msg!(too_many_queued_runs, QUEUED_RUNS_MAX),
+                ));
             }
         }
         let caller = self.audit_identity.as_ref().map(caller_of);
-        let record = RunRecord { segment, parameters, caller, ..record };
+        let record = RunRecord {
+            segment,
+            parameters,
+            caller,
+            ..record
+        };
         let id = record.id;
         self.audit_new_run(&record);
         self.add_run_record(record, effects);
@@ -243,7 +349,8 @@ impl Machine {
             self.run_records.queue_mut(program).waiting.push(id);
             return Ok(());
         }
-        // A user who starts the program again has dealt with the cause of the pause. Queued runs still need a decision of their own.
+        // A user who starts the program again has dealt with the cause of the pause. Queued runs
+        // still need a decision of their own.
         if self.run_records.queue_mut(program).waiting.is_empty() {
             self.end_pause(program, effects);
         }
@@ -251,35 +358,86 @@ impl Machine {
         Ok(())
     }
 
-    fn open_client_run(&mut self, record: RunRecord, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
-        if let Some(segment) = record.segment.as_ref().filter(|segment| !self.site.segments.contains_key(*segment)) {
-            return Err(Rejection::new(ErrorCode::UnknownScope, msg!(run_segment_unknown, segment)));
+    fn open_client_run(
+        &mut self,
+        record: RunRecord,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Rejection> {
+        if let Some(segment) = record
+            .segment
+            .as_ref()
+            .filter(|segment| !self.site.segments.contains_key(*segment))
+        {
+            return Err(Rejection::new(
+                ErrorCode::UnknownScope,
+                msg!(run_segment_unknown, segment),
+            ));
         }
         if self.run_records.deadlines.len() >= CLIENT_RUNS_MAX {
-            return Err(Rejection::new(ErrorCode::TooLarge, msg!(too_many_client_runs, CLIENT_RUNS_MAX)));
+            return Err(Rejection::new(
+                ErrorCode::TooLarge,
+                msg!(too_many_client_runs, CLIENT_RUNS_MAX),
+            ));
         }
-        self.run_records.deadlines.insert(record.id, self.time.saturating_add(CLIENT_SILENCE_MAX));
+        self.run_records
+            .deadlines
+            .insert(record.id, self.time.saturating_add(CLIENT_SILENCE_MAX));
         self.audit_new_run(&record);
-        self.add_run_record(RunRecord { state: RunState::Running, started: Some(self.time), ..record }, effects);
+        self.add_run_record(
+            RunRecord {
+                state: RunState::Running,
+                started: Some(self.time),
+                ..record
+            },
+            effects,
+        );
         Ok(())
     }
 
     fn audit_new_run(&mut self, record: &RunRecord) {
-        let executor = record.program.as_ref().map_or_else(|| msg!(run_by_client), |program| program.as_str().into());
-        let separator = if record.parameters.is_empty() { "" } else { ": " };
+        let executor = record
+            .program
+            .as_ref()
+            .map_or_else(|| msg!(run_by_client), |program| program.as_str().into());
+        let separator = if record.parameters.is_empty() {
+            ""
+        } else {
+            ": "
+        };
         let parameters = format!("{separator}{}", parameters::describe(&record.parameters));
-        self.audit_run(record, msg!(run_requested, text::quoted(&record.label), executor, parameters), (&record.user, &record.reason));
+        self.audit_run(
+            record,
+            msg!(
+                run_requested,
+                text::quoted(&record.label),
+                executor,
+                parameters
+            ),
+            (&record.user, &record.reason),
+        );
     }
 
-    fn stop_run(&mut self, id: u64, origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
+    fn stop_run(
+        &mut self,
+        id: u64,
+        origin: &RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Rejection> {
         let record = self.known_run(id)?;
         let by = (origin.actor.as_str(), origin.reason.as_str());
         match (&record.program, record.state) {
             (Some(program), RunState::Queued) => {
                 self.check_control_of_queue(program, &origin.actor)?;
-                self.end_run(id, RunState::Cancelled, msg!(cancelled_by, origin.actor), by);
+                self.end_run(
+                    id,
+                    RunState::Cancelled,
+                    msg!(cancelled_by, origin.actor),
+                    by,
+                );
             }
-            (Some(program), RunState::Starting | RunState::Running) => self.stop_program(program, origin, effects)?,
+            (Some(program), RunState::Starting | RunState::Running) => {
+                self.stop_program(program, origin, effects)?
+            }
             _ => self.end_run(id, RunState::Stopped, Message::default(), by),
         }
         Ok(())
@@ -287,14 +445,22 @@ impl Machine {
 
     fn edit_run(&mut self, edit: RunEdit, origin: &RequestOrigin) -> Result<(), Rejection> {
         let record = self.known_run(edit.id)?;
-        let mut edited = RunRecord { label: edit.label.unwrap_or_else(|| record.label.clone()), ..RunRecord::clone(&record) };
+        let mut edited = RunRecord {
+            label: edit.label.unwrap_or_else(|| record.label.clone()),
+            ..RunRecord::clone(&record)
+        };
         let mut detail = msg!(run_edited);
-        match record.program.as_ref().filter(|_| record.state == RunState::Queued) {
+        match record
+            .program
+            .as_ref()
+            .filter(|_| record.state == RunState::Queued)
+        {
             Some(program) => {
                 self.check_control_of_queue(program, &origin.actor)?;
                 if !edit.parameters.is_empty() {
                     edited.parameters.extend(edit.parameters);
-                    edited.parameters = self.admit_parameters(program, &edited.parameters, &origin.actor)?;
+                    edited.parameters =
+                        self.admit_parameters(program, &edited.parameters, &origin.actor)?;
                     self.take_over_run(&mut edited, &origin.actor);
                 }
                 if let Some(index) = (edit.position as usize).checked_sub(1) {
@@ -304,13 +470,26 @@ impl Machine {
                     detail = msg!(run_moved, edit.position);
                 }
             }
-            None if edit.position != 0 || !edit.parameters.is_empty() => return Err(wrong_state(&record, msg!(only_label_can_change))),
+            None if edit.position != 0 || !edit.parameters.is_empty() => {
+                return Err(wrong_state(&record, msg!(only_label_can_change)));
+            }
             None => {}
         }
-        let [before, after] =
-            [&*record, &edited].map(|run| format!("{} {}", text::quoted(&run.label), parameters::describe(&run.parameters)));
+        let [before, after] = [&*record, &edited].map(|run| {
+            format!(
+                "{} {}",
+                text::quoted(&run.label),
+                parameters::describe(&run.parameters)
+            )
+        });
         let detail = msg!(run_event, edit.id, detail);
-        let event = AuditEvent { actor: &origin.actor, action: "run", target: &record.audit_target(), detail, reason: &origin.reason };
+        let event = AuditEvent {
+            actor: &origin.actor,
+            action: "run",
+            target: &record.audit_target(),
+            detail,
+            reason: &origin.reason,
+        };
         self.audit_change(event, before.trim_end(), after.trim_end());
         self.run_records.insert(edited);
         Ok(())
@@ -333,20 +512,33 @@ impl Machine {
         let RequestOrigin { actor, reason, .. } = origin;
         if paused {
             let separator = if reason.is_empty() { "" } else { ": " };
-            self.pause_queue(program, joined!(msg!(queue_paused_by, actor), separator, reason), (actor, reason));
+            self.pause_queue(
+                program,
+                joined!(msg!(queue_paused_by, actor), separator, reason),
+                (actor, reason),
+            );
             return Ok(());
         }
         self.check_control_of_queue(program, actor)?;
         // Otherwise the runs of a user who has logged out could never start.
         for id in self.run_records.queue_mut(program).waiting.clone() {
-            if let Some(record) = self.run_record(id).filter(|record| self.authorize_queued_run(program, record).is_err()) {
+            if let Some(record) = self
+                .run_record(id)
+                .filter(|record| self.authorize_queued_run(program, record).is_err())
+            {
                 let mut record = RunRecord::clone(record);
                 self.audit_run(&record, msg!(run_taken_over, record.user), (actor, reason));
                 self.take_over_run(&mut record, actor);
                 self.run_records.insert(record);
             }
         }
-        self.write_audit(AuditEvent { actor, action: "run", target: &format!("device/{program}"), detail: msg!(queue_resumed), reason });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "run",
+            target: &format!("device/{program}"),
+            detail: msg!(queue_resumed),
+            reason,
+        });
         self.end_pause(program, effects);
         self.advance_queue(program, effects);
         Ok(())
@@ -354,28 +546,44 @@ impl Machine {
 
     /// Refuses a change of the queue while another user has control of the program.
     fn check_control_of_queue(&self, program: &Name, actor: &str) -> Result<(), Rejection> {
-        let Some(tag) = self.running_tag(program) else { return Ok(()) };
-        self.check_control_lock(&tag, &Value::Bool(true), actor).map_err(|(code, message)| Rejection::new(code, message))
+        let Some(tag) = self.running_tag(program) else {
+            return Ok(());
+        };
+        self.check_control_lock(&tag, &Value::Bool(true), actor)
+            .map_err(|(code, message)| Rejection::new(code, message))
     }
 
     fn report_run(&mut self, report: RunReport, actor: &str) -> Result<(), Rejection> {
         let record = self.known_run(report.id)?;
         if record.state.has_ended() {
             // A client learns only from this report that someone else has stopped its run.
-            self.run_records.update(report.id, |record| record.rows = record.rows.max(report.rows));
+            self.run_records.update(report.id, |record| {
+                record.rows = record.rows.max(report.rows)
+            });
             return Ok(());
         }
         if record.state != RunState::Running {
             return Err(wrong_state(&record, msg!(run_has_not_begun)));
         }
-        let can_end_as = |state| record.program.is_none() && matches!(state, RunState::Done | RunState::Stopped | RunState::Failed);
+        let can_end_as = |state| {
+            record.program.is_none()
+                && matches!(state, RunState::Done | RunState::Stopped | RunState::Failed)
+        };
         if !report.end.is_none_or(can_end_as) {
             return Err(Rejection::new(ErrorCode::BadRequest, msg!(invalid_run_end)));
         }
         let mut parameters = report.parameters;
-        if let Some(device) = record.program.as_ref().and_then(|program| self.site.devices.get(program)) {
+        if let Some(device) = record
+            .program
+            .as_ref()
+            .and_then(|program| self.site.devices.get(program))
+        {
             for (name, parameter) in &mut parameters {
-                parameter.unit = device.tags.get(name.as_str()).map(|tag| tag.unit.clone()).unwrap_or_default();
+                parameter.unit = device
+                    .tags
+                    .get(name.as_str())
+                    .map(|tag| tag.unit.clone())
+                    .unwrap_or_default();
             }
         }
         parameters.extend(record.parameters.clone());
@@ -396,13 +604,26 @@ impl Machine {
         Ok(())
     }
 
-    fn delete_runs(&mut self, ids: &[u64], origin: &RequestOrigin, effects: &mut Vec<Effect>) -> Result<(), Rejection> {
-        if let Some(unfinished) = ids.iter().filter_map(|id| self.run_record(*id)).find(|record| !record.state.has_ended()) {
+    fn delete_runs(
+        &mut self,
+        ids: &[u64],
+        origin: &RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Rejection> {
+        if let Some(unfinished) = ids
+            .iter()
+            .filter_map(|id| self.run_record(*id))
+            .find(|record| !record.state.has_ended())
+        {
             return Err(wrong_state(unfinished, msg!(stop_run_first)));
         }
         for id in ids {
             if let Some(record) = self.run_records.remove(*id) {
-                self.audit_run(&record, msg!(run_deleted, text::quoted(&record.label)), (&origin.actor, &origin.reason));
+                self.audit_run(
+                    &record,
+                    msg!(run_deleted, text::quoted(&record.label)),
+                    (&origin.actor, &origin.reason),
+                );
             }
         }
         self.update_runs_full_alarm(effects);

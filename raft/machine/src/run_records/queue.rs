@@ -1,7 +1,9 @@
-//! Starts the runs of programs, and keeps their records in step with the tag `running` and the journal.
+//! Starts the runs of programs, and keeps their records in step with the tag `running` and the
+//! journal.
 //!
-//! A run starts with an ordinary `running = true` command under its user's name. The log entry that ends one run also submits that
-//! command for the next run. No node has a task for this, so a failover can neither lose a queued run nor start it twice.
+//! A run starts with an ordinary `running = true` command under its user's name. The log entry that
+//! ends one run also submits that command for the next run. No node has a task for this, so a
+//! failover can neither lose a queued run nor start it twice.
 
 use super::parameters::Parameters;
 use super::{RunRecord, RunState};
@@ -19,11 +21,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time within which a program must receive its start. It covers the start of a Python process on a computer that has just booted.
+/// The time within which a program must receive its start. It covers the start of a Python process
+/// on a computer that has just booted.
 const START_DEADLINE: Duration = Duration::from_secs(120);
-/// Maximum number of alarms about queues. Each program has one, so only a site that keeps replacing its programs reaches it.
+/// Maximum number of alarms about queues. Each program has one, so only a site that keeps replacing
+/// its programs reaches it.
 const QUEUE_ALARMS_MAX: usize = 200;
-/// Only a runtime that takes its parameters from the record has this tag. An older one would silently use the values of its kept tags.
+/// Only a runtime that takes its parameters from the record has this tag. An older one would
+/// silently use the values of its kept tags.
 const RECORD_TAG: &str = "run_record";
 
 fn queue_alarm(program: &Name) -> Option<AlarmId> {
@@ -36,31 +41,50 @@ impl Machine {
     /// # Errors
     /// Fails if the device is not a program.
     pub fn program_spec(&self, program: &Name) -> Result<&DeviceSpec, Rejection> {
-        let device = self.site.devices.get(program).filter(|device| is_program(&self.site, program) && device.has_program_tags());
+        let device = self
+            .site
+            .devices
+            .get(program)
+            .filter(|device| is_program(&self.site, program) && device.has_program_tags());
         device.ok_or_else(|| Rejection::new(ErrorCode::UnknownScope, msg!(not_a_program, program)))
     }
 
     /// Checks that a program can be started with parameters.
     ///
     /// # Errors
-    /// Fails if the device is not a program, or if the site's feature level or the program's runtime is too old.
+    /// Fails if the device is not a program, or if the site's feature level or the program's
+    /// runtime is too old.
     pub fn check_takes_requests(&self, program: &Name) -> Result<(), Rejection> {
         self.check_has_run_records()?;
-        if self.program_spec(program)?.tags.get(RECORD_TAG).is_some_and(|tag| !tag.access.is_writable()) {
+        if self
+            .program_spec(program)?
+            .tags
+            .get(RECORD_TAG)
+            .is_some_and(|tag| !tag.access.is_writable())
+        {
             return Ok(());
         }
-        Err(Rejection::new(ErrorCode::UnknownTag, msg!(record_tag_missing, program)))
+        Err(Rejection::new(
+            ErrorCode::UnknownTag,
+            msg!(record_tag_missing, program),
+        ))
     }
 
     #[must_use]
     pub fn needs_selection_to_start(&self, program: &Name) -> bool {
-        self.program_spec(program).is_ok_and(|device| device.tags.get("running").is_some_and(|tag| tag.select.is_some()))
+        self.program_spec(program).is_ok_and(|device| {
+            device
+                .tags
+                .get("running")
+                .is_some_and(|tag| tag.select.is_some())
+        })
     }
 
     /// Returns the record of the run that has the program's journal, while that run lasts.
     #[must_use]
     pub fn record_of_journal(&self, program: &Name) -> Option<&Arc<RunRecord>> {
-        self.current_run(program).filter(|record| record.state == RunState::Running)
+        self.current_run(program)
+            .filter(|record| record.state == RunState::Running)
     }
 
     fn current_run(&self, program: &Name) -> Option<&Arc<RunRecord>> {
@@ -68,15 +92,25 @@ impl Machine {
     }
 
     fn running_setpoint(&self, program: &Name) -> Option<&Setpoint> {
-        self.setpoints.get(&self.running_tag(program)?).map(|setpoint| &**setpoint)
+        self.setpoints
+            .get(&self.running_tag(program)?)
+            .map(|setpoint| &**setpoint)
     }
 
-    /// Returns the setpoint `running = true`, unless its run has ended or the program will ignore it.
+    /// Returns the setpoint `running = true`, unless its run has ended or the program will ignore
+    /// it.
     fn open_start(&self, program: &Name) -> Option<&Setpoint> {
-        let start = self.running_setpoint(program).filter(|start| start.value == Value::Bool(true) && !is_undelivered(start.state))?;
+        let start = self
+            .running_setpoint(program)
+            .filter(|start| start.value == Value::Bool(true) && !is_undelivered(start.state))?;
         let queue = self.run_records.queues.get(program);
-        let has_record_ended = queue.is_some_and(|queue| queue.current.is_none() && queue.last_start == Some(start.command_id));
-        let has_journal_ended = self.runs.get(program).is_some_and(|run| run.end.is_some() && run.id == start.command_id.to_string());
+        let has_record_ended = queue.is_some_and(|queue| {
+            queue.current.is_none() && queue.last_start == Some(start.command_id)
+        });
+        let has_journal_ended = self
+            .runs
+            .get(program)
+            .is_some_and(|run| run.end.is_some() && run.id == start.command_id.to_string());
         (!has_record_ended && !has_journal_ended).then_some(start)
     }
 
@@ -86,86 +120,176 @@ impl Machine {
             || self.runs.get(program).is_some_and(|run| run.end.is_none())
     }
 
-    /// If the tag is the `running` of a program whose run has neither ended nor been stopped, returns the program and the run's start.
+    /// If the tag is the `running` of a program whose run has neither ended nor been stopped,
+    /// returns the program and the run's start.
     fn start_of_tag(&self, tag: &TagPath) -> Option<(Name, &Setpoint)> {
         if tag.tag() != "running" || self.feature_level < FeatureLevel::Four {
             return None;
         }
-        let program = Name::new(tag.device()).ok().filter(|device| self.program_spec(device).is_ok())?;
+        let program = Name::new(tag.device())
+            .ok()
+            .filter(|device| self.program_spec(device).is_ok())?;
         let start = self.open_start(&program)?;
         Some((program, start))
     }
 
-    /// Refuses `running = true` during a run, unless it repeats the start of that run. The caller would take that run's outcome for its own.
-    pub(crate) fn check_repeated_start(&self, tag: &TagPath, value: &Value) -> Result<(), AdmissionError> {
-        let Some((program, earlier)) = self.start_of_tag(tag).filter(|_| *value == Value::Bool(true)) else { return Ok(()) };
-        let Some(device) = self.site.devices.get(&program) else { return Ok(()) };
+    /// Refuses `running = true` during a run, unless it repeats the start of that run. The caller
+    /// would take that run's outcome for its own.
+    pub(crate) fn check_repeated_start(
+        &self,
+        tag: &TagPath,
+        value: &Value,
+    ) -> Result<(), AdmissionError> {
+        let Some((program, earlier)) = self
+            .start_of_tag(tag)
+            .filter(|_| *value == Value::Bool(true))
+        else {
+            return Ok(());
+        };
+        let Some(device) = self.site.devices.get(&program) else {
+            return Ok(());
+        };
         let record = self.current_run(&program);
         let own_name = format!("program {}/{program}", device.segment);
         let has_changed = |name: &Name| {
-            let used = record.and_then(|record| record.parameters.get(name.as_str())).map(|parameter| &parameter.value);
-            let setpoint = self.setpoints.get(&TagPath::new(&device.segment, &program, name));
-            setpoint.is_some_and(|setpoint| setpoint.time > earlier.time && setpoint.actor != own_name && Some(&setpoint.value) != used)
+            let used = record
+                .and_then(|record| record.parameters.get(name.as_str()))
+                .map(|parameter| &parameter.value);
+            let setpoint = self
+                .setpoints
+                .get(&TagPath::new(&device.segment, &program, name));
+            setpoint.is_some_and(|setpoint| {
+                setpoint.time > earlier.time
+                    && setpoint.actor != own_name
+                    && Some(&setpoint.value) != used
+            })
         };
-        let is_requested_run = record.is_some_and(|record| record.request_hash.is_some() && record.request_id == earlier.command_id);
+        let is_requested_run = record.is_some_and(|record| {
+            record.request_hash.is_some() && record.request_id == earlier.command_id
+        });
         if is_requested_run || Self::parameter_tags(device).any(|(name, _)| has_changed(name)) {
-            return Err((ErrorCode::ProgramBusy, msg!(program_busy_with_other_parameters, program)));
+            return Err((
+                ErrorCode::ProgramBusy,
+                msg!(program_busy_with_other_parameters, program),
+            ));
         }
         Ok(())
     }
 
-    /// Handles a setpoint of `running` during a run, just before it is committed. True repeats the start, and false stops the run.
-    pub(crate) fn note_start_or_stop(&mut self, request: &SetpointRequest, value: &Value, origin: &RequestOrigin) {
-        let Some((program, earlier)) = self.start_of_tag(&request.tag) else { return };
+    /// Handles a setpoint of `running` during a run, just before it is committed. True repeats the
+    /// start, and false stops the run.
+    pub(crate) fn note_start_or_stop(
+        &mut self,
+        request: &SetpointRequest,
+        value: &Value,
+        origin: &RequestOrigin,
+    ) {
+        let Some((program, earlier)) = self.start_of_tag(&request.tag) else {
+            return;
+        };
         let earlier = earlier.command_id;
-        let Some(queue) = self.run_records.queues.get_mut(&program) else { return };
+        let Some(queue) = self.run_records.queues.get_mut(&program) else {
+            return;
+        };
         if *value == Value::Bool(true) {
-            queue.last_start = queue.last_start.map(|last| if last == earlier { request.id } else { last });
+            queue.last_start = queue
+                .last_start
+                .map(|last| if last == earlier { request.id } else { last });
         } else if queue.pause.is_none() && !queue.waiting.is_empty() {
-            // A user who stops a run does not expect the next one to begin, even if this one finishes before it sees the stop.
-            self.pause_queue(&program, msg!(queue_paused_by_stop, origin.actor), (&origin.actor, &origin.reason));
+            // A user who stops a run does not expect the next one to begin, even if this one
+            // finishes before it sees the stop.
+            self.pause_queue(
+                &program,
+                msg!(queue_paused_by_stop, origin.actor),
+                (&origin.actor, &origin.reason),
+            );
         }
     }
 
-    /// Checks everything that the command `running = true` and writes of the parameters would check. Returns the converted parameters.
-    pub(super) fn admit_run(&self, program: &Name, record: &RunRecord) -> Result<Parameters, Rejection> {
+    /// Checks everything that the command `running = true` and writes of the parameters would
+    /// check. Returns the converted parameters.
+    pub(super) fn admit_run(
+        &self,
+        program: &Name,
+        record: &RunRecord,
+    ) -> Result<Parameters, Rejection> {
         self.check_takes_requests(program)?;
         if self.commands.get(&record.request_id).is_some() {
-            return Err(Rejection::new(ErrorCode::CommandIdReused, msg!(request_id_reused, record.request_id)));
+            return Err(Rejection::new(
+                ErrorCode::CommandIdReused,
+                msg!(request_id_reused, record.request_id),
+            ));
         }
         let missing = || Rejection::new(ErrorCode::UnknownTag, msg!(running_tag_missing, program));
         let tag = self.running_tag(program).ok_or_else(missing)?;
         let (_, spec) = self.site.tag(&tag).ok_or_else(missing)?;
         self.admit_write((&tag, spec), &Value::Bool(true), &record.user)
-            .and_then(|value| self.check_selection((&tag, spec), &record.request_id, &value, &record.user))
+            .and_then(|value| {
+                self.check_selection((&tag, spec), &record.request_id, &value, &record.user)
+            })
             .map_err(|(code, message)| Rejection::new(code, message))?;
         self.admit_parameters(program, &record.parameters, &record.user)
     }
 
     fn start_request(&self, program: &Name, id: CommandId) -> Option<SetpointRequest> {
-        let (tag, deadline) = (self.running_tag(program)?, self.time.saturating_add(START_DEADLINE));
-        Some(SetpointRequest { id, tag, value: Value::Bool(true), expected_revision: None, deadline, ramp_per_s: None })
+        let (tag, deadline) = (
+            self.running_tag(program)?,
+            self.time.saturating_add(START_DEADLINE),
+        );
+        Some(SetpointRequest {
+            id,
+            tag,
+            value: Value::Bool(true),
+            expected_revision: None,
+            deadline,
+            ramp_per_s: None,
+        })
     }
 
     /// Authorizes the start of a queued run for its user, as of now.
-    pub(super) fn authorize_queued_run(&self, program: &Name, record: &RunRecord) -> Result<Option<AuditIdentity>, Rejection> {
+    pub(super) fn authorize_queued_run(
+        &self,
+        program: &Name,
+        record: &RunRecord,
+    ) -> Result<Option<AuditIdentity>, Rejection> {
         let request = self.start_request(program, record.request_id);
-        let request = request.ok_or_else(|| Rejection::new(ErrorCode::UnknownScope, msg!(not_a_program, program)))?;
+        let request = request
+            .ok_or_else(|| Rejection::new(ErrorCode::UnknownScope, msg!(not_a_program, program)))?;
         match &record.caller {
-            None if self.requires_auth() => Err(Rejection::new(ErrorCode::ProofNeeded, msg!(run_queued_without_authentication))),
+            None if self.requires_auth() => Err(Rejection::new(
+                ErrorCode::ProofNeeded,
+                msg!(run_queued_without_authentication),
+            )),
             caller => self.authorize_later_setpoint(caller.as_ref(), &request),
         }
     }
 
     /// Submits `running = true` for a run that [`Self::admit_run`] has accepted.
     pub(super) fn begin_run(&mut self, program: &Name, id: u64, effects: &mut Vec<Effect>) {
-        let Some(record) = self.run_record(id).cloned() else { return };
-        let Some(request) = self.start_request(program, record.request_id) else { return };
+        let Some(record) = self.run_record(id).cloned() else {
+            return;
+        };
+        let Some(request) = self.start_request(program, record.request_id) else {
+            return;
+        };
         let separator = if record.reason.is_empty() { "" } else { ": " };
-        let reason = truncate(format!("run {id}{separator}{}", record.reason), REASON_LEN_MAX);
-        let _ = self.submit_setpoint(request, RequestOrigin::new(record.user.clone(), reason), effects);
-        let segment = self.site.devices.get(program).map(|device| device.segment.clone());
-        self.run_records.update(id, |record| (record.state, record.segment) = (RunState::Starting, segment));
+        let reason = truncate(
+            format!("run {id}{separator}{}", record.reason),
+            REASON_LEN_MAX,
+        );
+        let _ = self.submit_setpoint(
+            request,
+            RequestOrigin::new(record.user.clone(), reason),
+            effects,
+        );
+        let segment = self
+            .site
+            .devices
+            .get(program)
+            .map(|device| device.segment.clone());
+        self.run_records.update(id, |record| {
+            (record.state, record.segment) = (RunState::Starting, segment)
+        });
         let queue = self.run_records.queue_mut(program);
         queue.waiting.retain(|waiting| *waiting != id);
         (queue.current, queue.last_start) = (Some(id), Some(record.request_id));
@@ -173,7 +297,8 @@ impl Machine {
         self.follow_start(program, effects);
     }
 
-    /// Follows the programs whose tag `running` or whose configuration the entry may have changed. Other entries visit no queue.
+    /// Follows the programs whose tag `running` or whose configuration the entry may have changed.
+    /// Other entries visit no queue.
     pub(crate) fn update_run_queues(&mut self, effects: &mut Vec<Effect>) {
         if self.run_records.queues.is_empty() {
             return;
@@ -182,7 +307,10 @@ impl Machine {
             self.drop_removed_programs(effects);
             self.run_records.queues.keys().cloned().collect()
         } else {
-            effects.iter().filter_map(|effect| self.program_of_effect(effect)).collect()
+            effects
+                .iter()
+                .filter_map(|effect| self.program_of_effect(effect))
+                .collect()
         };
         for program in programs {
             self.follow_start(&program, effects);
@@ -192,7 +320,8 @@ impl Machine {
 
     /// Returns the device, if an effect is about a tag `running` or one of its commands.
     fn program_of_effect(&self, effect: &Effect) -> Option<Name> {
-        let device_of = |tag: &TagPath| (tag.tag() == "running").then(|| Name::new(tag.device()).ok())?;
+        let device_of =
+            |tag: &TagPath| (tag.tag() == "running").then(|| Name::new(tag.device()).ok())?;
         match effect {
             Effect::TagChanged { tag } => device_of(tag),
             Effect::CommandChanged { id } => device_of(&self.commands.get(id)?.tag),
@@ -200,89 +329,193 @@ impl Machine {
         }
     }
 
-    /// Ends a starting run whose `running = true` command has failed, or was replaced by another command or by the safe value.
+    /// Ends a starting run whose `running = true` command has failed, or was replaced by another
+    /// command or by the safe value.
     fn follow_start(&mut self, program: &Name, effects: &mut Vec<Effect>) {
-        let Some(record) = self.current_run(program).filter(|record| record.state == RunState::Starting) else { return };
-        let drift = self.running_tag(program).and_then(|tag| self.drifts.get(&tag));
-        let was_made_safe = drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
-        let (state, message) = match self.running_setpoint(program).filter(|setpoint| setpoint.command_id == record.request_id) {
+        let Some(record) = self
+            .current_run(program)
+            .filter(|record| record.state == RunState::Starting)
+        else {
+            return;
+        };
+        let drift = self
+            .running_tag(program)
+            .and_then(|tag| self.drifts.get(&tag));
+        let was_made_safe =
+            drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
+        let (state, message) = match self
+            .running_setpoint(program)
+            .filter(|setpoint| setpoint.command_id == record.request_id)
+        {
             Some(_) if was_made_safe => (RunState::Failed, msg!(run_stopped_by_safe_value)),
             Some(start) if !is_undelivered(start.state) => return,
             Some(start) => {
-                let error = self.commands.get(&start.command_id).and_then(|command| command.error.clone());
-                (RunState::Failed, msg!(run_start_failed, error.map_or_else(|| start.state.to_string().into(), |(_, message)| message)))
+                let error = self
+                    .commands
+                    .get(&start.command_id)
+                    .and_then(|command| command.error.clone());
+                (
+                    RunState::Failed,
+                    msg!(
+                        run_start_failed,
+                        error
+                            .map_or_else(|| start.state.to_string().into(), |(_, message)| message)
+                    ),
+                )
             }
             None => (RunState::Cancelled, msg!(run_stopped_before_start)),
         };
         if state == RunState::Failed {
-            self.raise_queue_alarm(program, msg!(run_could_not_start, record.id, message), effects);
+            self.raise_queue_alarm(
+                program,
+                msg!(run_could_not_start, record.id, message),
+                effects,
+            );
         }
         self.end_current_run(program, state, message, effects);
     }
 
-    /// Starts the next queued run if the program is idle. If that run is refused, it stays in the queue, which pauses.
+    /// Starts the next queued run if the program is idle. If that run is refused, it stays in the
+    /// queue, which pauses.
     pub(super) fn advance_queue(&mut self, program: &Name, effects: &mut Vec<Effect>) {
-        let queue = self.run_records.queues.get(program).filter(|queue| queue.pause.is_none());
-        let Some(next) = queue.and_then(|queue| self.run_record(*queue.waiting.first()?)).cloned() else { return };
+        let queue = self
+            .run_records
+            .queues
+            .get(program)
+            .filter(|queue| queue.pause.is_none());
+        let Some(next) = queue
+            .and_then(|queue| self.run_record(*queue.waiting.first()?))
+            .cloned()
+        else {
+            return;
+        };
         if self.is_program_busy(program) {
             return;
         }
-        let admitted = self.authorize_queued_run(program, &next).and_then(|identity| {
-            let parameters = self.admit_run(program, &next)?;
-            Self::check_units(&next, &parameters)?;
-            Ok((identity, parameters))
-        });
+        let admitted = self
+            .authorize_queued_run(program, &next)
+            .and_then(|identity| {
+                let parameters = self.admit_run(program, &next)?;
+                Self::check_units(&next, &parameters)?;
+                Ok((identity, parameters))
+            });
         match admitted {
             Ok((identity, parameters)) => {
-                self.run_records.update(next.id, |record| record.parameters = parameters);
+                self.run_records
+                    .update(next.id, |record| record.parameters = parameters);
                 let outer_identity = std::mem::replace(&mut self.audit_identity, identity);
                 self.begin_run(program, next.id, effects);
                 self.audit_identity = outer_identity;
             }
-            Err(rejection) => self.pause_with_alarm(program, msg!(run_could_not_start, next.id, rejection.message), effects),
+            Err(rejection) => self.pause_with_alarm(
+                program,
+                msg!(run_could_not_start, next.id, rejection.message),
+                effects,
+            ),
         }
     }
 
     /// Refuses a queued run if a new configuration has given one of its parameters another unit.
     fn check_units(record: &RunRecord, admitted: &Parameters) -> Result<(), Rejection> {
-        let changed = record.parameters.iter().zip(admitted.values()).find(|((_, queued), current)| queued.unit != current.unit);
-        changed.map_or(Ok(()), |((name, _), _)| Err(Rejection::new(ErrorCode::WrongUnit, msg!(parameter_unit_changed, name))))
+        let changed = record
+            .parameters
+            .iter()
+            .zip(admitted.values())
+            .find(|((_, queued), current)| queued.unit != current.unit);
+        changed.map_or(Ok(()), |((name, _), _)| {
+            Err(Rejection::new(
+                ErrorCode::WrongUnit,
+                msg!(parameter_unit_changed, name),
+            ))
+        })
     }
 
-    /// Refuses a new journal for a start that has ended or was replaced. The process then reads the tag `running` again.
-    pub(crate) fn check_new_journal(&self, program: &Name, journal_id: &str) -> Result<(), Rejection> {
-        let Some(queue) = self.run_records.queues.get(program) else { return Ok(()) };
-        let is_last_start = queue.last_start.is_some_and(|start| start.to_string() == journal_id);
-        let is_starting = self.current_run(program).is_some_and(|record| record.state == RunState::Starting);
+    /// Refuses a new journal for a start that has ended or was replaced. The process then reads the
+    /// tag `running` again.
+    pub(crate) fn check_new_journal(
+        &self,
+        program: &Name,
+        journal_id: &str,
+    ) -> Result<(), Rejection> {
+        let Some(queue) = self.run_records.queues.get(program) else {
+            return Ok(());
+        };
+        let is_last_start = queue
+            .last_start
+            .is_some_and(|start| start.to_string() == journal_id);
+        let is_starting = self
+            .current_run(program)
+            .is_some_and(|record| record.state == RunState::Starting);
         if is_starting == is_last_start {
             return Ok(());
         }
-        Err(Rejection::new(ErrorCode::StaleRunWriter, msg!(run_start_outdated, program)))
+        Err(Rejection::new(
+            ErrorCode::StaleRunWriter,
+            msg!(run_start_outdated, program),
+        ))
     }
 
-    /// Marks the starting run as running, or creates the record of a run that was started through the tag `running`.
-    pub(crate) fn record_new_journal(&mut self, program: &Name, writer: &str, effects: &mut Vec<Effect>) {
-        let Some(journal) = self.runs.get(program).filter(|_| self.feature_level >= FeatureLevel::Four) else { return };
-        let (request_id, code, now) = (CommandId::parse(&journal.id).unwrap_or(CommandId([0; 16])), journal.code.clone(), self.time);
-        if let Some(id) = self.current_run(program).filter(|record| record.state == RunState::Starting).map(|record| record.id) {
-            self.run_records.update(id, |record| (record.state, record.started, record.code) = (RunState::Running, Some(now), code));
+    /// Marks the starting run as running, or creates the record of a run that was started through
+    /// the tag `running`.
+    pub(crate) fn record_new_journal(
+        &mut self,
+        program: &Name,
+        writer: &str,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(journal) = self
+            .runs
+            .get(program)
+            .filter(|_| self.feature_level >= FeatureLevel::Four)
+        else {
+            return;
+        };
+        let (request_id, code, now) = (
+            CommandId::parse(&journal.id).unwrap_or(CommandId([0; 16])),
+            journal.code.clone(),
+            self.time,
+        );
+        if let Some(id) = self
+            .current_run(program)
+            .filter(|record| record.state == RunState::Starting)
+            .map(|record| record.id)
+        {
+            self.run_records.update(id, |record| {
+                (record.state, record.started, record.code) = (RunState::Running, Some(now), code)
+            });
             return;
         }
         self.end_current_run(program, RunState::Failed, msg!(run_replaced), effects);
-        let start = self.running_setpoint(program).filter(|setpoint| setpoint.value == Value::Bool(true));
+        let start = self
+            .running_setpoint(program)
+            .filter(|setpoint| setpoint.value == Value::Bool(true));
         let last_start = start.map_or(request_id, |start| start.command_id);
         let command = self.commands.get(&request_id);
-        let known = command.as_ref().map(|command| (&command.actor, &command.reason)).or(start.map(|start| (&start.actor, &start.reason)));
-        let (user, reason) = known.map_or_else(|| (writer.to_owned(), String::new()), |(user, reason)| (user.clone(), reason.clone()));
+        let known = command
+            .as_ref()
+            .map(|command| (&command.actor, &command.reason))
+            .or(start.map(|start| (&start.actor, &start.reason)));
+        let (user, reason) = known.map_or_else(
+            || (writer.to_owned(), String::new()),
+            |(user, reason)| (user.clone(), reason.clone()),
+        );
         let record = RunRecord {
             program: Some(program.clone()),
-            segment: self.site.devices.get(program).map(|device| device.segment.clone()),
+            segment: self
+                .site
+                .devices
+                .get(program)
+                .map(|device| device.segment.clone()),
             user,
             reason,
             code,
             state: RunState::Running,
             started: Some(now),
-            ..RunRecord::new(self.run_records.next_id(), request_id, start.and_then(|start| start.time).unwrap_or(now))
+            ..RunRecord::new(
+                self.run_records.next_id(),
+                request_id,
+                start.and_then(|start| start.time).unwrap_or(now),
+            )
         };
         let queue = self.run_records.queue_mut(program);
         (queue.current, queue.last_start) = (Some(record.id), Some(last_start));
@@ -293,22 +526,43 @@ impl Machine {
     }
 
     /// Copies the end of a journal into the record, and starts the next run.
-    pub(crate) fn record_journal_end(&mut self, program: &Name, end: &RunEnd, effects: &mut Vec<Effect>) {
-        let state = RunState::parse(&end.state).filter(|state| matches!(state, RunState::Done | RunState::Stopped));
+    pub(crate) fn record_journal_end(
+        &mut self,
+        program: &Name,
+        end: &RunEnd,
+        effects: &mut Vec<Effect>,
+    ) {
+        let state = RunState::parse(&end.state)
+            .filter(|state| matches!(state, RunState::Done | RunState::Stopped));
         let state = state.unwrap_or(RunState::Failed);
         if let Some(id) = self.record_of_journal(program).map(|record| record.id) {
             let queue = self.run_records.queue_mut(program);
             let (last_start, has_next) = (queue.last_start, !queue.waiting.is_empty());
-            // A safe value is written without a command, so the start is still the tag's setpoint. The trip may have ended by now.
-            if state == RunState::Stopped && self.running_setpoint(program).is_some_and(|start| Some(start.command_id) == last_start) {
+            // A safe value is written without a command, so the start is still the tag's setpoint.
+            // The trip may have ended by now.
+            if state == RunState::Stopped
+                && self
+                    .running_setpoint(program)
+                    .is_some_and(|start| Some(start.command_id) == last_start)
+            {
                 self.end_current_run(program, state, msg!(run_stopped_by_safe_value), effects);
                 if has_next {
-                    self.pause_with_alarm(program, msg!(run_event, id, msg!(run_stopped_by_safe_value)), effects);
+                    self.pause_with_alarm(
+                        program,
+                        msg!(run_event, id, msg!(run_stopped_by_safe_value)),
+                        effects,
+                    );
                 }
             } else {
                 self.end_current_run(program, state, end.message.as_str().into(), effects);
             }
-        } else if state == RunState::Failed && self.run_records.queues.get(program).is_some_and(|queue| !queue.waiting.is_empty()) {
+        } else if state == RunState::Failed
+            && self
+                .run_records
+                .queues
+                .get(program)
+                .is_some_and(|queue| !queue.waiting.is_empty())
+        {
             // This run began below feature level 4, and has no record.
             self.pause_with_alarm(program, msg!(earlier_run_failed), effects);
         }
@@ -316,20 +570,37 @@ impl Machine {
     }
 
     /// Ends the current run. A failure pauses the queue.
-    fn end_current_run(&mut self, program: &Name, state: RunState, message: Message, effects: &mut Vec<Effect>) {
-        let Some(id) = self.current_run(program).map(|record| record.id) else { return };
+    fn end_current_run(
+        &mut self,
+        program: &Name,
+        state: RunState,
+        message: Message,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(id) = self.current_run(program).map(|record| record.id) else {
+            return;
+        };
         self.end_run(id, state, message, (SYSTEM_ACTOR, ""));
         if state != RunState::Failed {
             return;
         }
         if self.run_records.queue_mut(program).waiting.is_empty() {
-            self.pause_queue(program, msg!(queue_paused_by_failure, id), (SYSTEM_ACTOR, ""));
+            self.pause_queue(
+                program,
+                msg!(queue_paused_by_failure, id),
+                (SYSTEM_ACTOR, ""),
+            );
         } else {
             self.pause_with_alarm(program, msg!(queue_paused_by_failure, id), effects);
         }
     }
 
-    pub(super) fn pause_queue(&mut self, program: &Name, cause: Message, (actor, reason): (&str, &str)) {
+    pub(super) fn pause_queue(
+        &mut self,
+        program: &Name,
+        cause: Message,
+        (actor, reason): (&str, &str),
+    ) {
         let cause = self.stored(cause, MESSAGE_LEN_MAX);
         self.write_audit(AuditEvent {
             actor,
@@ -353,10 +624,13 @@ impl Machine {
         }
     }
 
-    /// Raises `system/run-queue/PROGRAM` as a new occurrence with its own text. It clears when it is acknowledged, or the pause ends.
+    /// Raises `system/run-queue/PROGRAM` as a new occurrence with its own text. It clears when it
+    /// is acknowledged, or the pause ends.
     fn raise_queue_alarm(&mut self, program: &Name, text: Message, effects: &mut Vec<Effect>) {
         let stored = self.alarms.ids_with_prefix(&format!("system/{RUN_QUEUE}/"));
-        if let Some(alarm) = queue_alarm(program).filter(|alarm| stored.len() < QUEUE_ALARMS_MAX || stored.contains(alarm)) {
+        if let Some(alarm) = queue_alarm(program)
+            .filter(|alarm| stored.len() < QUEUE_ALARMS_MAX || stored.contains(alarm))
+        {
             self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
             self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);
         }
@@ -364,32 +638,66 @@ impl Machine {
 
     /// Ends the runs of the programs that were removed from the configuration. Their records stay.
     fn drop_removed_programs(&mut self, effects: &mut Vec<Effect>) {
-        let removed = self.run_records.queues.iter().filter(|(program, _)| !is_program(&self.site, program));
-        for (program, queue) in removed.map(|(program, queue)| (program.clone(), queue.clone())).collect::<Vec<_>>() {
+        let removed = self
+            .run_records
+            .queues
+            .iter()
+            .filter(|(program, _)| !is_program(&self.site, program));
+        for (program, queue) in removed
+            .map(|(program, queue)| (program.clone(), queue.clone()))
+            .collect::<Vec<_>>()
+        {
             let failed = queue.current.map(|id| (id, RunState::Failed));
-            let ended: Vec<_> = failed.into_iter().chain(queue.waiting.iter().map(|id| (*id, RunState::Cancelled))).collect();
+            let ended: Vec<_> = failed
+                .into_iter()
+                .chain(queue.waiting.iter().map(|id| (*id, RunState::Cancelled)))
+                .collect();
             for (id, state) in &ended {
                 self.end_run(*id, *state, msg!(run_program_removed), (SYSTEM_ACTOR, ""));
             }
             if !ended.is_empty() {
-                self.raise_queue_alarm(&program, msg!(program_removed_with_runs, program, ended.len()), effects);
+                self.raise_queue_alarm(
+                    &program,
+                    msg!(program_removed_with_runs, program, ended.len()),
+                    effects,
+                );
             }
             self.run_records.queues.remove(&program);
         }
     }
 
-    /// Fails the runs in progress after a restore, and pauses the queues. The lost site may have executed their runs, and used more ids.
+    /// Fails the runs in progress after a restore, and pauses the queues. The lost site may have
+    /// executed their runs, and used more ids.
     pub(crate) fn end_restored_run_records(&mut self, ids_to_skip: u64, effects: &mut Vec<Effect>) {
         if self.feature_level < FeatureLevel::Four {
             return;
         }
         self.run_records.last_id = self.run_records.last_id.saturating_add(ids_to_skip);
-        let of_programs = self.run_records.queues.values().filter_map(|queue| queue.current);
-        for id in of_programs.chain(self.run_records.deadlines.keys().copied()).collect::<Vec<u64>>() {
-            self.end_run(id, RunState::Failed, msg!(run_ended_by_restore), (SYSTEM_ACTOR, ""));
+        let of_programs = self
+            .run_records
+            .queues
+            .values()
+            .filter_map(|queue| queue.current);
+        for id in of_programs
+            .chain(self.run_records.deadlines.keys().copied())
+            .collect::<Vec<u64>>()
+        {
+            self.end_run(
+                id,
+                RunState::Failed,
+                msg!(run_ended_by_restore),
+                (SYSTEM_ACTOR, ""),
+            );
         }
-        let waiting = self.run_records.queues.iter().filter(|(_, queue)| !queue.waiting.is_empty());
-        for program in waiting.map(|(program, _)| program.clone()).collect::<Vec<Name>>() {
+        let waiting = self
+            .run_records
+            .queues
+            .iter()
+            .filter(|(_, queue)| !queue.waiting.is_empty());
+        for program in waiting
+            .map(|(program, _)| program.clone())
+            .collect::<Vec<Name>>()
+        {
             self.pause_with_alarm(&program, msg!(queue_restored), effects);
         }
     }

@@ -1,4 +1,5 @@
-//! Computes the difference between two site configurations, line by line, with the keys of a site file.
+//! Computes the difference between two site configurations, line by line, with the keys of a site
+//! file.
 //!
 //! ```text
 //!   + devices.chiller-2                            added, with everything in it
@@ -6,8 +7,9 @@
 //!   ~ devices.chiller-1.poll: 100ms -> 200ms       changed
 //! ```
 //!
-//! The lines follow from the declared keys (`labkeeper_model::site::keys`). They enter the audit log's hash chain, so `layout` pins the
-//! order and the wording of released versions. A new key has a line only if its value differs from its default on one side.
+//! The lines follow from the declared keys (`labkeeper_model::site::keys`). They enter the audit
+//! log's hash chain, so `layout` pins the order and the wording of released versions. A new key has
+//! a line only if its value differs from its default on one side.
 
 #[path = "diff_layout.rs"]
 mod layout;
@@ -21,63 +23,149 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const NONE: &str = "none";
 
-/// Returns one line for each difference, ordered by the keys of a site file and then by name. Empty if there is no difference.
+/// Returns one line for each difference, ordered by the keys of a site file and then by name. Empty
+/// if there is no difference.
 #[must_use]
 pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
     let mut lines = Vec::new();
     plain(&keys::SITE)("site", old, new, &mut lines);
-    diff_maps("segments", &old.segments, &new.segments, &mut lines, plain(&keys::SEGMENT));
-    diff_maps("devices", &old.devices, &new.devices, &mut lines, diff_devices);
-    diff_maps("groups", &old.groups, &new.groups, &mut lines, plain(&keys::GROUP));
-    diff_maps("conditions", &old.conditions, &new.conditions, &mut lines, plain(&keys::CONDITION));
-    diff_maps("interlocks", &old.interlocks, &new.interlocks, &mut lines, plain(&keys::INTERLOCK));
-    diff_maps("classes", &old.classes, &new.classes, &mut lines, plain(&keys::CLASS));
-    diff_maps("notify", &old.routes, &new.routes, &mut lines, plain(&keys::ROUTE));
+    diff_maps(
+        "segments",
+        &old.segments,
+        &new.segments,
+        &mut lines,
+        plain(&keys::SEGMENT),
+    );
+    diff_maps(
+        "devices",
+        &old.devices,
+        &new.devices,
+        &mut lines,
+        diff_devices,
+    );
+    diff_maps(
+        "groups",
+        &old.groups,
+        &new.groups,
+        &mut lines,
+        plain(&keys::GROUP),
+    );
+    diff_maps(
+        "conditions",
+        &old.conditions,
+        &new.conditions,
+        &mut lines,
+        plain(&keys::CONDITION),
+    );
+    diff_maps(
+        "interlocks",
+        &old.interlocks,
+        &new.interlocks,
+        &mut lines,
+        plain(&keys::INTERLOCK),
+    );
+    diff_maps(
+        "classes",
+        &old.classes,
+        &new.classes,
+        &mut lines,
+        plain(&keys::CLASS),
+    );
+    diff_maps(
+        "notify",
+        &old.routes,
+        &new.routes,
+        &mut lines,
+        plain(&keys::ROUTE),
+    );
     match (&old.mail, &new.mail) {
         (None, Some(_)) => lines.push("+ mail".to_owned()),
         (Some(_), None) => lines.push("- mail".to_owned()),
         (Some(old), Some(new)) => plain(&keys::MAIL)("mail", old, new, &mut lines),
         (None, None) => {}
     }
-    diff_maps("sinks", &old.sinks, &new.sinks, &mut lines, plain(&keys::SINK));
-    diff_maps("publish", &old.publish, &new.publish, &mut lines, |path, old, new, lines| {
-        lines.extend(diff_keys(path, &keys::PUBLISH, &layout::PUBLISH, old, new));
-    });
+    diff_maps(
+        "sinks",
+        &old.sinks,
+        &new.sinks,
+        &mut lines,
+        plain(&keys::SINK),
+    );
+    diff_maps(
+        "publish",
+        &old.publish,
+        &new.publish,
+        &mut lines,
+        |path, old, new, lines| {
+            lines.extend(diff_keys(path, &keys::PUBLISH, &layout::PUBLISH, old, new));
+        },
+    );
     lines
 }
 
-/// Removes the values from a line about a webhook, its template or its headers. They can contain secrets, and many users can read the
-/// audit log.
+/// Removes the values from a line about a webhook, its template or its headers. They can contain
+/// secrets, and many users can read the audit log.
 pub(crate) fn redact_secrets(line: &mut String) {
     let key = line.split(':').next().unwrap_or_default();
-    if key.starts_with("~ notify.") && (key.ends_with(".webhook") || key.ends_with(".template") || key.ends_with(".headers")) {
+    if key.starts_with("~ notify.")
+        && (key.ends_with(".webhook") || key.ends_with(".template") || key.ends_with(".headers"))
+    {
         line.truncate(key.len());
     }
 }
 
 /// Returns the comparison for a table that has one line for each key, in the declared order.
 fn plain<T>(section: &Section<T>) -> impl Fn(&str, &T, &T, &mut Vec<String>) {
-    |path, old, new, lines| lines.extend(diff_keys(path, section, &Layout { order: &[], summaries: |_| vec![], summarized: &[] }, old, new))
+    |path, old, new, lines| {
+        lines.extend(diff_keys(
+            path,
+            section,
+            &Layout {
+                order: &[],
+                summaries: |_| vec![],
+                summarized: &[],
+            },
+            old,
+            new,
+        ))
+    }
 }
 
 fn diff_devices(path: &str, old: &DeviceSpec, new: &DeviceSpec, lines: &mut Vec<String>) {
     lines.extend(diff_keys(path, &keys::DEVICE, &layout::DEVICE, old, new));
-    diff_maps(&format!("{path}.tags"), &old.tags, &new.tags, lines, diff_tags);
+    diff_maps(
+        &format!("{path}.tags"),
+        &old.tags,
+        &new.tags,
+        lines,
+        diff_tags,
+    );
 }
 
 fn diff_tags(path: &str, old: &TagSpec, new: &TagSpec, lines: &mut Vec<String>) {
     lines.extend(diff_keys(path, &keys::TAG, &layout::TAG, old, new));
-    diff_maps(&format!("{path}.alarms"), &alarms(old), &alarms(new), lines, |path, old, new, lines| {
-        lines.extend(diff_keys(path, &keys::ALARM, &layout::ALARM, old, new));
-    });
+    diff_maps(
+        &format!("{path}.alarms"),
+        &alarms(old),
+        &alarms(new),
+        lines,
+        |path, old, new, lines| {
+            lines.extend(diff_keys(path, &keys::ALARM, &layout::ALARM, old, new));
+        },
+    );
 }
 
-/// Returns a tag's alarms by name. The order of alarms has no meaning, and names are unique in an accepted configuration.
+/// Returns a tag's alarms by name. The order of alarms has no meaning, and names are unique in an
+/// accepted configuration.
 fn alarms(tag: &TagSpec) -> BTreeMap<Name, &AlarmSpec> {
-    tag.alarms.iter().map(|alarm| (alarm.name.clone(), alarm)).collect()
+    tag.alarms
+        .iter()
+        .map(|alarm| (alarm.name.clone(), alarm))
+        .collect()
 }
 
-/// Adds a line for each item that only one map has, and calls `diff_item` for each item that differs between the two.
+/// Adds a line for each item that only one map has, and calls `diff_item` for each item that
+/// differs between the two.
 fn diff_maps<T: PartialEq>(
     path: &str,
     old: &BTreeMap<Name, T>,
@@ -101,21 +189,50 @@ fn diff_maps<T: PartialEq>(
 type Change = (String, [String; 2]);
 
 /// Returns the lines for the keys of one table.
-fn diff_keys<T>(path: &str, section: &Section<T>, layout: &Layout<T>, old: &T, new: &T) -> Vec<String> {
+fn diff_keys<T>(
+    path: &str,
+    section: &Section<T>,
+    layout: &Layout<T>,
+    old: &T,
+    new: &T,
+) -> Vec<String> {
     let mut changes = vec![];
-    collect_changes("", &section.keys, [Some(&section.get(old)), Some(&section.get(new))], &mut changes);
+    collect_changes(
+        "",
+        &section.keys,
+        [Some(&section.get(old)), Some(&section.get(new))],
+        &mut changes,
+    );
     changes.retain(|(key, _)| !layout.summarized.contains(&key.as_str()));
-    for ((key, old), (_, new)) in (layout.summaries)(old).into_iter().zip((layout.summaries)(new)) {
+    for ((key, old), (_, new)) in (layout.summaries)(old)
+        .into_iter()
+        .zip((layout.summaries)(new))
+    {
         changes.retain(|(other, _)| other != key);
         changes.push((key.to_owned(), [old, new]));
     }
     changes.retain(|(_, [old, new])| old != new);
-    changes.sort_by_key(|(key, _)| layout.order.iter().position(|listed| listed == key).unwrap_or(usize::MAX));
-    changes.into_iter().map(|(key, [old, new])| format!("~ {path}.{key}: {old} -> {new}")).collect()
+    changes.sort_by_key(|(key, _)| {
+        layout
+            .order
+            .iter()
+            .position(|listed| listed == key)
+            .unwrap_or(usize::MAX)
+    });
+    changes
+        .into_iter()
+        .map(|(key, [old, new])| format!("~ {path}.{key}: {old} -> {new}"))
+        .collect()
 }
 
-/// Compares the keys of all drivers, so that a table can be compared across a change of its driver. A side is `None` if it lacks the table.
-fn collect_changes(prefix: &str, keys: &Keys, sides: [Option<&[Setting]>; 2], changes: &mut Vec<Change>) {
+/// Compares the keys of all drivers, so that a table can be compared across a change of its driver.
+/// A side is `None` if it lacks the table.
+fn collect_changes(
+    prefix: &str,
+    keys: &Keys,
+    sides: [Option<&[Setting]>; 2],
+    changes: &mut Vec<Change>,
+) {
     for (index, key) in keys.list.iter().enumerate() {
         let settings = sides.map(|side| side.and_then(|settings| settings.get(index)));
         let tables = settings.map(|setting| setting.and_then(Setting::as_table));
@@ -125,8 +242,14 @@ fn collect_changes(prefix: &str, keys: &Keys, sides: [Option<&[Setting]>; 2], ch
             }
             continue;
         }
-        // Equal numbers can be printed differently, as 0 and -0 are. Only a setting without numbers is skipped unseen.
-        if settings[0] == settings[1] && matches!(settings[0], Some(Setting::Absent | Setting::Flag(_) | Setting::Text(_))) {
+        // Equal numbers can be printed differently, as 0 and -0 are. Only a setting without numbers
+        // is skipped unseen.
+        if settings[0] == settings[1]
+            && matches!(
+                settings[0],
+                Some(Setting::Absent | Setting::Flag(_) | Setting::Text(_))
+            )
+        {
             continue;
         }
         let name = format!("{prefix}{}", key.name);
@@ -134,7 +257,11 @@ fn collect_changes(prefix: &str, keys: &Keys, sides: [Option<&[Setting]>; 2], ch
             None if layout::NONE_WITHOUT_TABLE.contains(&name.as_str()) => NONE.to_owned(),
             _ => show(setting.unwrap_or(&key.default)),
         });
-        if let Some(inner) = key.format.keys().filter(|_| tables.iter().any(Option::is_some)) {
+        if let Some(inner) = key
+            .format
+            .keys()
+            .filter(|_| tables.iter().any(Option::is_some))
+        {
             collect_changes(&format!("{name}."), inner, tables, changes);
         }
         if old == new {
@@ -142,7 +269,11 @@ fn collect_changes(prefix: &str, keys: &Keys, sides: [Option<&[Setting]>; 2], ch
         }
         // Two drivers can have a key of the same name, such as `user`.
         match changes.iter_mut().find(|(other, _)| *other == name) {
-            Some((_, texts)) => texts.iter_mut().zip([old, new]).filter(|(text, _)| *text == NONE).for_each(|(text, other)| *text = other),
+            Some((_, texts)) => texts
+                .iter_mut()
+                .zip([old, new])
+                .filter(|(text, _)| *text == NONE)
+                .for_each(|(text, other)| *text = other),
             None => changes.push((name, [old, new])),
         }
     }
@@ -166,7 +297,11 @@ fn show(setting: &Setting) -> String {
             Setting::Table(settings) => format!("({})", list(settings.iter().map(show))),
             other => show(other),
         })),
-        Setting::Map(entries) => list(entries.iter().map(|(key, item)| format!("{key}={}", show(item)))),
+        Setting::Map(entries) => list(
+            entries
+                .iter()
+                .map(|(key, item)| format!("{key}={}", show(item))),
+        ),
     }
 }
 
@@ -180,7 +315,9 @@ fn or_none(value: Option<impl ToString>) -> String {
 }
 
 #[cfg(test)]
-use labkeeper_model::site::{Access, ActionSpec, AlarmKind, FormerName, Recording, SegmentSpec, Takeover};
+use labkeeper_model::site::{
+    Access, ActionSpec, AlarmKind, FormerName, Recording, SegmentSpec, Takeover,
+};
 
 #[cfg(test)]
 #[path = "diff_guards_tests.rs"]

@@ -1,11 +1,14 @@
-//! Pins the lines of the site diff that do not follow from the declared keys: their order, and the lines that summarize several keys.
+//! Pins the lines of the site diff that do not follow from the declared keys: their order, and the
+//! lines that summarize several keys.
 //!
-//! Replicas of different versions must produce the same lines. A new key needs no entry here, and its line follows the listed ones. The
-//! exception is a key in the tables of a list that has a summary, such as `clients`: add it to the summary, unless it has its default.
+//! Replicas of different versions must produce the same lines. A new key needs no entry here, and
+//! its line follows the listed ones. The exception is a key in the tables of a list that has a
+//! summary, such as `clients`: add it to the summary, unless it has its default.
 
 use super::{duration, list, or_none, quoted, value};
 use labkeeper_model::site::{
-    ActionSpec, AlarmKind, AlarmSpec, DeviceSpec, FormerName, Limits, LineExchange, NoValueCodes, PublishSpec, Recording, TagSpec, Verify,
+    ActionSpec, AlarmKind, AlarmSpec, DeviceSpec, FormerName, Limits, LineExchange, NoValueCodes,
+    PublishSpec, Recording, TagSpec, Verify,
 };
 
 /// The key of a line, and the text of its value.
@@ -20,9 +23,16 @@ pub(super) struct Layout<T> {
     pub(super) summarized: &'static [&'static str],
 }
 
-/// The keys that are shown as `none`, instead of with their default, if their table or driver is absent.
-pub(super) const NONE_WITHOUT_TABLE: [&str; 6] =
-    ["word_order", "byte_order", "line.checksum.decimal", "line.checksum.separator", "line.checksum.skip", "request.payload"];
+/// The keys that are shown as `none`, instead of with their default, if their table or driver is
+/// absent.
+pub(super) const NONE_WITHOUT_TABLE: [&str; 6] = [
+    "word_order",
+    "byte_order",
+    "line.checksum.decimal",
+    "line.checksum.separator",
+    "line.checksum.skip",
+    "request.payload",
+];
 
 #[rustfmt::skip]
 pub(super) const DEVICE: Layout<DeviceSpec> = Layout {
@@ -72,34 +82,97 @@ pub(super) const ALARM: Layout<AlarmSpec> = Layout {
 pub(super) const PUBLISH: Layout<PublishSpec> = Layout {
     order: &["mqtt", "epics", "ioc_types", "clients"],
     summaries: |publish| {
-        vec![("clients", list(publish.epics.iter().flat_map(|epics| &epics.clients).map(|client| quoted(&client.to_string()))))]
+        vec![(
+            "clients",
+            list(
+                publish
+                    .epics
+                    .iter()
+                    .flat_map(|epics| &epics.clients)
+                    .map(|client| quoted(&client.to_string())),
+            ),
+        )]
     },
     summarized: &[],
 };
 
 fn device(device: &DeviceSpec) -> Vec<Summary> {
     let line = &device.line;
-    let exchange = |exchange: &LineExchange| format!("{} answered by {}", quoted(&exchange.ask), quoted(&exchange.expect));
+    let exchange = |exchange: &LineExchange| {
+        format!(
+            "{} answered by {}",
+            quoted(&exchange.ask),
+            quoted(&exchange.expect)
+        )
+    };
     vec![
         ("fence", device.fencing.to_string()),
-        ("heartbeat", or_none(device.heartbeat.as_ref().map(|beat| format!("{} every {}", beat.tag, duration(beat.every))))),
-        ("alive", or_none(device.alive.as_ref().map(|alive| &alive.tag))),
-        ("link", or_none(device.python.as_ref().map(|python| python.link.as_str()))),
+        (
+            "heartbeat",
+            or_none(
+                device
+                    .heartbeat
+                    .as_ref()
+                    .map(|beat| format!("{} every {}", beat.tag, duration(beat.every))),
+            ),
+        ),
+        (
+            "alive",
+            or_none(device.alive.as_ref().map(|alive| &alive.tag)),
+        ),
+        (
+            "link",
+            or_none(device.python.as_ref().map(|python| python.link.as_str())),
+        ),
         ("line.ends.send", quoted(&line.send_end)),
         ("line.ends.receive", quoted(&line.receive_end)),
-        ("line.identify", or_none(line.identify.as_ref().map(exchange))),
+        (
+            "line.identify",
+            or_none(line.identify.as_ref().map(exchange)),
+        ),
         ("line.errors", or_none(line.errors.as_ref().map(exchange))),
         ("line.lock", or_none(line.lock.as_ref().map(exchange))),
-        ("line.start", list(line.start.iter().map(|command| quoted(command)))),
-        ("online", list(device.mqtt.online.iter().map(|online| format!("{} is {}", quoted(&online.topic), quoted(&online.is))))),
+        (
+            "line.start",
+            list(line.start.iter().map(|command| quoted(command))),
+        ),
+        (
+            "online",
+            list(
+                device
+                    .mqtt
+                    .online
+                    .iter()
+                    .map(|online| format!("{} is {}", quoted(&online.topic), quoted(&online.is))),
+            ),
+        ),
     ]
 }
 
 fn tag(tag: &TagSpec) -> Vec<Summary> {
     let range = |Limits { min, max }| format!("{min} to {max}");
-    let verify = |Verify { readback, tolerance, timeout, .. }: &Verify| format!("{readback} within {tolerance} in {}", duration(*timeout));
-    let done_values = tag.done.iter().flat_map(|done| &done.equals).map(value).collect::<Vec<_>>().join(", ");
-    let label = |flag: usize| or_none(tag.display.bool_labels.as_ref().map(|labels| quoted(&labels[flag])));
+    let verify =
+        |Verify {
+             readback,
+             tolerance,
+             timeout,
+             ..
+         }: &Verify| format!("{readback} within {tolerance} in {}", duration(*timeout));
+    let done_values = tag
+        .done
+        .iter()
+        .flat_map(|done| &done.equals)
+        .map(value)
+        .collect::<Vec<_>>()
+        .join(", ");
+    let label = |flag: usize| {
+        or_none(
+            tag.display
+                .bool_labels
+                .as_ref()
+                .map(|labels| quoted(&labels[flag])),
+        )
+    };
     let invalid = match &tag.invalid {
         NoValueCodes::Never => "false".to_owned(),
         NoValueCodes::TypeDefault => "true".to_owned(),
@@ -109,15 +182,44 @@ fn tag(tag: &TagSpec) -> Vec<Summary> {
         ("limits", or_none(tag.limits.map(range))),
         ("valid", or_none(tag.valid.map(range))),
         ("verify", or_none(tag.verify.as_ref().map(verify))),
-        ("verify.relative", or_none(tag.verify.as_ref().map(|verify| verify.relative).filter(|relative| *relative != 0.0))),
+        (
+            "verify.relative",
+            or_none(
+                tag.verify
+                    .as_ref()
+                    .map(|verify| verify.relative)
+                    .filter(|relative| *relative != 0.0),
+            ),
+        ),
         ("done", or_none(tag.done.as_ref().map(|done| &done.tag))),
-        ("done.equals", or_none((!done_values.is_empty()).then_some(done_values))),
+        (
+            "done.equals",
+            or_none((!done_values.is_empty()).then_some(done_values)),
+        ),
         ("action", or_none(tag.action.as_ref().map(action))),
         ("select", or_none(tag.select.map(duration))),
-        ("record", tag.record.map_or_else(|| "false".to_owned(), recording)),
+        (
+            "record",
+            tag.record.map_or_else(|| "false".to_owned(), recording),
+        ),
         ("was", list(tag.was.iter().map(former_name))),
-        ("of", or_none(tag.source.register().and_then(|source| Some(source.bits?.of)))),
-        ("labels", list(tag.labels.0.iter().map(|(code, label)| format!("{code}={}", quoted(label))))),
+        (
+            "of",
+            or_none(
+                tag.source
+                    .register()
+                    .and_then(|source| Some(source.bits?.of)),
+            ),
+        ),
+        (
+            "labels",
+            list(
+                tag.labels
+                    .0
+                    .iter()
+                    .map(|(code, label)| format!("{code}={}", quoted(label))),
+            ),
+        ),
         ("labels.false", label(0)),
         ("labels.true", label(1)),
         ("invalid", invalid),
@@ -125,39 +227,78 @@ fn tag(tag: &TagSpec) -> Vec<Summary> {
 }
 
 fn former_name(former: &FormerName) -> String {
-    former.factor.map_or_else(|| former.tag.to_string(), |factor| format!("{} x {factor}", former.tag))
+    former.factor.map_or_else(
+        || former.tag.to_string(),
+        |factor| format!("{} x {factor}", former.tag),
+    )
 }
 
 fn recording(record: Recording) -> String {
     let description = format!("each change, and every {}", duration(record.every));
-    if record.deadband > 0.0 { format!("{description}, within {}", record.deadband) } else { description }
+    if record.deadband > 0.0 {
+        format!("{description}, within {}", record.deadband)
+    } else {
+        description
+    }
 }
 
 fn action(action: &ActionSpec) -> String {
-    let ActionSpec { probe, within, timeout, parameters, needs_value, .. } = action;
-    let within = within.map(|within| format!(" within {}", duration(within))).unwrap_or_default();
-    let probed = probe.as_ref().map_or_else(|| "true".to_owned(), |probe| format!("probed by {probe}{within}"));
+    let ActionSpec {
+        probe,
+        within,
+        timeout,
+        parameters,
+        needs_value,
+        ..
+    } = action;
+    let within = within
+        .map(|within| format!(" within {}", duration(within)))
+        .unwrap_or_default();
+    let probed = probe.as_ref().map_or_else(
+        || "true".to_owned(),
+        |probe| format!("probed by {probe}{within}"),
+    );
     let timeout = timeout.map(|timeout| format!(", timeout {}", duration(timeout)));
-    let parameters = (!parameters.is_empty()).then(|| format!(", parameters {}", quoted(&parameters.join(" "))));
+    let parameters =
+        (!parameters.is_empty()).then(|| format!(", parameters {}", quoted(&parameters.join(" "))));
     let needs_value = needs_value.then(|| ", needs a value".to_owned());
-    [Some(probed), timeout, parameters, needs_value].into_iter().flatten().collect()
+    [Some(probed), timeout, parameters, needs_value]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Describes the parameters that raise an alarm of this kind.
 fn alarm_limit(kind: &AlarmKind) -> String {
     match kind {
         AlarmKind::Levels(levels) if kind.keyword() == "levels" => {
-            let all = [("lolo", levels.lolo), ("lo", levels.lo), ("hi", levels.hi), ("hihi", levels.hihi)];
-            all.iter().filter_map(|(keyword, limit)| Some(format!("{keyword} {}", (*limit)?))).collect::<Vec<_>>().join(" ")
+            let all = [
+                ("lolo", levels.lolo),
+                ("lo", levels.lo),
+                ("hi", levels.hi),
+                ("hihi", levels.hihi),
+            ];
+            all.iter()
+                .filter_map(|(keyword, limit)| Some(format!("{keyword} {}", (*limit)?)))
+                .collect::<Vec<_>>()
+                .join(" ")
         }
-        AlarmKind::Levels(levels) => or_none(levels.lolo.or(levels.lo).or(levels.hi).or(levels.hihi)),
+        AlarmKind::Levels(levels) => {
+            or_none(levels.lolo.or(levels.lo).or(levels.hi).or(levels.hihi))
+        }
         AlarmKind::Deviation { from, limit } => {
-            format!("{limit} from {}", from.as_ref().map_or_else(|| "the setpoint".to_owned(), ToString::to_string))
+            format!(
+                "{limit} from {}",
+                from.as_ref()
+                    .map_or_else(|| "the setpoint".to_owned(), ToString::to_string)
+            )
         }
         AlarmKind::Rate { per_s, over } => format!("{per_s} per second over {}", duration(*over)),
         AlarmKind::Equals { value } => self::value(value),
         AlarmKind::Changed => "none".to_owned(),
-        AlarmKind::Discrepancy { tolerance, settle } => format!("{tolerance} after {}", duration(*settle)),
+        AlarmKind::Discrepancy { tolerance, settle } => {
+            format!("{tolerance} after {}", duration(*settle))
+        }
         AlarmKind::Stale { after } => duration(*after),
         AlarmKind::Expression { source } => quoted(source),
     }

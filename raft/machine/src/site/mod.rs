@@ -1,8 +1,9 @@
 //! Applies a site configuration atomically: either completely or not at all.
 //!
-//! All checks run before the first change. A tag whose configuration changes keeps its setpoint, because the device keeps its value. A
-//! removed tag loses its setpoint, and its outstanding command is cancelled. If a tag with the same name is added later, it starts without
-//! a setpoint, and its first revision is 1.
+//! All checks run before the first change. A tag whose configuration changes keeps its setpoint,
+//! because the device keeps its value. A removed tag loses its setpoint, and its outstanding
+//! command is cancelled. If a tag with the same name is added later, it starts without a setpoint,
+//! and its first revision is 1.
 
 pub(crate) mod diff;
 pub(crate) mod versions;
@@ -15,7 +16,9 @@ use crate::state::TakeoverCause;
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, diff};
 use labkeeper_expression::{FunctionSet, Rules, check_site_with};
-use labkeeper_model::site::{DeviceSpec, Fencing, Problem, Severity, SiteSpec, UnitSharing, ValueType, check_with};
+use labkeeper_model::site::{
+    DeviceSpec, Fencing, Problem, Severity, SiteSpec, UnitSharing, ValueType, check_with,
+};
 use labkeeper_model::{CommandState, ErrorCode, Message, Name, TagPath, msg};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,8 +26,8 @@ use std::sync::Arc;
 /// The result of a dry run of applying a site configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SitePlan {
-    /// One line for each difference from the applied configuration: `+ devices.chiller-2`, `- segments.hall`, `~ devices.chiller-1.poll:
-    /// 100ms -> 200ms`. Empty if there is none.
+    /// One line for each difference from the applied configuration: `+ devices.chiller-2`,
+    /// `- segments.hall`, `~ devices.chiller-1.poll: 100ms -> 200ms`. Empty if there is none.
     pub changes: Vec<String>,
     /// All problems of the configuration. It would be rejected if any of them is an error.
     pub problems: Vec<Problem>,
@@ -37,8 +40,16 @@ impl Machine {
     /// Returns what applying a configuration would do. Changes nothing.
     #[must_use]
     pub fn plan_site(&self, site: &SiteSpec) -> SitePlan {
-        let problems = [find_problems(site, self.feature_level()), self.failover_warnings(site), self.timing_warnings(site)].concat();
-        SitePlan { changes: diff(&self.site, site), problems }
+        let problems = [
+            find_problems(site, self.feature_level()),
+            self.failover_warnings(site),
+            self.timing_warnings(site),
+        ]
+        .concat();
+        SitePlan {
+            changes: diff(&self.site, site),
+            problems,
+        }
     }
 
     pub(crate) fn apply_site(
@@ -62,10 +73,13 @@ impl Machine {
         }
         let mut changes = diff(&self.site, &site);
         if self.feature_level() >= FeatureLevel::Two {
-            changes.iter_mut().for_each(crate::site::diff::redact_secrets);
+            changes
+                .iter_mut()
+                .for_each(crate::site::diff::redact_secrets);
         }
         let moved = self.moves_that_raise_epochs(&site);
-        // The version saturates after 2^64 changes of the site, which takes half a million years at one per microsecond.
+        // The version saturates after 2^64 changes of the site, which takes half a million years at
+        // one per microsecond.
         self.site_version = self.site_version.saturating_add(1);
         self.record_device_moves(&site, self.site_version);
         let previous = std::mem::replace(&mut self.site, Arc::new(site));
@@ -74,8 +88,19 @@ impl Machine {
         }
         effects.push(Effect::SiteChanged);
         let detail = self.describe_site_change(&changes);
-        let versions = [self.site_version.saturating_sub(1), self.site_version].map(|version| format!("version {version}"));
-        self.audit_change(AuditEvent { actor, action: "site", target: "site", detail, reason }, &versions[0], &versions[1]);
+        let versions = [self.site_version.saturating_sub(1), self.site_version]
+            .map(|version| format!("version {version}"));
+        self.audit_change(
+            AuditEvent {
+                actor,
+                action: "site",
+                target: "site",
+                detail,
+                reason,
+            },
+            &versions[0],
+            &versions[1],
+        );
         self.drop_removed_tags(effects);
         self.drop_unconfigured_records();
         self.drop_unconfigured_locks(effects);
@@ -88,7 +113,12 @@ impl Machine {
 
     /// Cancels the outstanding commands of removed tags, and deletes their setpoints.
     fn drop_removed_tags(&mut self, effects: &mut Vec<Effect>) {
-        let removed: Vec<TagPath> = self.setpoints.keys().filter(|tag| self.site.tag(tag).is_none()).cloned().collect();
+        let removed: Vec<TagPath> = self
+            .setpoints
+            .keys()
+            .filter(|tag| self.site.tag(tag).is_none())
+            .cloned()
+            .collect();
         for tag in removed {
             if let Some(id) = self.outstanding_setpoint_command(&tag) {
                 let error = (ErrorCode::Cancelled, msg!(tag_removed, tag));
@@ -102,31 +132,57 @@ impl Machine {
     /// Deletes the records about tags, devices and segments that the configuration does not have.
     fn drop_unconfigured_records(&mut self) {
         let site = Arc::clone(&self.site);
-        let is_writable = |tag: &TagPath| site.tag(tag).is_some_and(|(_, spec)| spec.access.is_writable());
+        let is_writable = |tag: &TagPath| {
+            site.tag(tag)
+                .is_some_and(|(_, spec)| spec.access.is_writable())
+        };
         self.holds.retain(|tag, _| is_writable(tag));
         self.drifts.retain(|tag, _| is_writable(tag));
         self.operate.drop_unconfigured(&site);
-        self.runs.retain(|device, _| crate::runs::is_program(&site, device));
-        self.quarantined.retain(|device, quarantine| site.devices.get(device).is_some_and(|spec| spec.segment == quarantine.segment));
-        self.reach_reports.retain(|segment, _| site.segments.contains_key(segment.as_str()));
-        self.cooldowns.retain(|segment, _| site.segments.contains_key(segment.as_str()));
+        self.runs
+            .retain(|device, _| crate::runs::is_program(&site, device));
+        self.quarantined.retain(|device, quarantine| {
+            site.devices
+                .get(device)
+                .is_some_and(|spec| spec.segment == quarantine.segment)
+        });
+        self.reach_reports
+            .retain(|segment, _| site.segments.contains_key(segment.as_str()));
+        self.cooldowns
+            .retain(|segment, _| site.segments.contains_key(segment.as_str()));
     }
 
-    /// Returns the pairs of segments (from, to) between which `next` moves a device that needs a new epoch. A new epoch interrupts all
-    /// devices of the receiving segment, so from level 4 on only a device or gate that compares epochs gets one.
+    /// Returns the pairs of segments (from, to) between which `next` moves a device that needs a
+    /// new epoch. A new epoch interrupts all devices of the receiving segment, so from level 4 on
+    /// only a device or gate that compares epochs gets one.
     #[must_use]
     pub fn moves_that_raise_epochs(&self, next: &SiteSpec) -> BTreeSet<(Name, Name)> {
         let needs_epoch = |device: &DeviceSpec| {
-            self.feature_level() < FeatureLevel::Four || matches!(device.fencing, Fencing::DeviceToken { .. } | Fencing::Gate { .. })
+            self.feature_level() < FeatureLevel::Four
+                || matches!(
+                    device.fencing,
+                    Fencing::DeviceToken { .. } | Fencing::Gate { .. }
+                )
         };
-        let pairs = next.devices.iter().filter_map(|(name, new)| Some((self.site.devices.get(name)?, new)));
-        let moved = pairs.filter(|(old, new)| old.segment != new.segment && (needs_epoch(old) || needs_epoch(new)));
-        moved.map(|(old, new)| (old.segment.clone(), new.segment.clone())).collect()
+        let pairs = next
+            .devices
+            .iter()
+            .filter_map(|(name, new)| Some((self.site.devices.get(name)?, new)));
+        let moved = pairs.filter(|(old, new)| {
+            old.segment != new.segment && (needs_epoch(old) || needs_epoch(new))
+        });
+        moved
+            .map(|(old, new)| (old.segment.clone(), new.segment.clone()))
+            .collect()
     }
 
-    /// Raises the epoch of each segment that receives a moved device. A device that compares epochs has seen those of its previous segment,
-    /// so the epochs of its new segment must be higher.
-    fn raise_epochs_after_moves(&mut self, moved: &BTreeSet<(Name, Name)>, effects: &mut Vec<Effect>) {
+    /// Raises the epoch of each segment that receives a moved device. A device that compares epochs
+    /// has seen those of its previous segment, so the epochs of its new segment must be higher.
+    fn raise_epochs_after_moves(
+        &mut self,
+        moved: &BTreeSet<(Name, Name)>,
+        effects: &mut Vec<Effect>,
+    ) {
         if self.is_sessionless() {
             return;
         }
@@ -139,15 +195,32 @@ impl Machine {
             let owner = self.stored_ownership(to.as_str()).owner;
             let session = owner.and_then(|owner| self.sessions.get(&owner));
             if let Some(last_renewal) = session.map(|session| session.renewed) {
-                self.grant(to.as_str(), owner, Some(OwnerExit { cause: TakeoverCause::SiteChanged, last_renewal }), effects);
+                self.grant(
+                    to.as_str(),
+                    owner,
+                    Some(OwnerExit {
+                        cause: TakeoverCause::SiteChanged,
+                        last_renewal,
+                    }),
+                    effects,
+                );
             }
         }
     }
 
-    /// Recomputes which `written` commands are outstanding, because that depends on the verification that is configured for their tags.
+    /// Recomputes which `written` commands are outstanding, because that depends on the
+    /// verification that is configured for their tags.
     fn reindex_written_commands(&mut self, previous: &SiteSpec) {
-        let written: Vec<_> = self.setpoints.values().filter(|s| s.state == CommandState::Written).map(|s| s.command_id).collect();
-        for id in written.into_iter().chain(self.actions_with_changed_verify(previous)) {
+        let written: Vec<_> = self
+            .setpoints
+            .values()
+            .filter(|s| s.state == CommandState::Written)
+            .map(|s| s.command_id)
+            .collect();
+        for id in written
+            .into_iter()
+            .chain(self.actions_with_changed_verify(previous))
+        {
             if let Some(record) = self.commands.remove(&id) {
                 let phase = self.command_phase(&record);
                 self.commands.insert(record, phase);
@@ -156,7 +229,12 @@ impl Machine {
     }
 
     fn describe_site_change(&self, changes: &[String]) -> Message {
-        let shown = changes.iter().take(CHANGES_SHOWN_MAX).cloned().collect::<Vec<_>>().join("\n");
+        let shown = changes
+            .iter()
+            .take(CHANGES_SHOWN_MAX)
+            .cloned()
+            .collect::<Vec<_>>()
+            .join("\n");
         let more = match changes.len().saturating_sub(CHANGES_SHOWN_MAX) {
             0 => Message::default(),
             more => msg!(and_more_changes, more),
@@ -167,36 +245,64 @@ impl Machine {
 
 fn check_site(site: &SiteSpec, level: FeatureLevel) -> Result<(), Rejection> {
     let problems = find_problems(site, level);
-    let errors = problems.iter().filter(|problem| problem.severity == Severity::Error).count();
-    let first = problems.iter().find(|problem| problem.severity == Severity::Error);
+    let errors = problems
+        .iter()
+        .filter(|problem| problem.severity == Severity::Error)
+        .count();
+    let first = problems
+        .iter()
+        .find(|problem| problem.severity == Severity::Error);
     match first {
         None => Ok(()),
         Some(first) => {
             let message = msg!(site_invalid, errors, first);
-            Err(Rejection { code: ErrorCode::SiteInvalid, message, problems })
+            Err(Rejection {
+                code: ErrorCode::SiteInvalid,
+                message,
+                problems,
+            })
         }
     }
 }
 
-/// Returns all problems of a configuration. Text types of length zero, or longer than one request can fetch, are checked first and reported
-/// alone: a site file cannot express them, and the other checks count registers.
+/// Returns all problems of a configuration. Text types of length zero, or longer than one request
+/// can fetch, are checked first and reported alone: a site file cannot express them, and the other
+/// checks count registers.
 fn find_problems(site: &SiteSpec, level: FeatureLevel) -> Vec<Problem> {
-    let has_invalid_length = |kind| matches!(kind, ValueType::Text(len) if len == 0 || len > ValueType::TEXT_LEN_MAX);
+    let has_invalid_length =
+        |kind| matches!(kind, ValueType::Text(len) if len == 0 || len > ValueType::TEXT_LEN_MAX);
     let problems: Vec<Problem> = site
         .tags()
         .filter(|(_, _, tag)| has_invalid_length(tag.value_type))
         .map(|(path, _, tag)| Problem {
             severity: Severity::Error,
-            path: ["devices", path.device(), "tags", path.tag(), "type"].map(str::to_owned).to_vec(),
+            path: ["devices", path.device(), "tags", path.tag(), "type"]
+                .map(str::to_owned)
+                .to_vec(),
             message: msg!(invalid_type, tag.value_type),
             remedy: msg!(give_text_length, ValueType::TEXT_LEN_MAX),
         })
         .collect();
-    let units = if level >= FeatureLevel::Two { UnitSharing::Shared } else { UnitSharing::Exclusive };
-    let functions = if level >= FeatureLevel::Three { FunctionSet::Stateless } else { FunctionSet::Basic };
-    let rules = if level >= FeatureLevel::Four { Rules::Level4 } else { Rules::Level3 };
+    let units = if level >= FeatureLevel::Two {
+        UnitSharing::Shared
+    } else {
+        UnitSharing::Exclusive
+    };
+    let functions = if level >= FeatureLevel::Three {
+        FunctionSet::Stateless
+    } else {
+        FunctionSet::Basic
+    };
+    let rules = if level >= FeatureLevel::Four {
+        Rules::Level4
+    } else {
+        Rules::Level3
+    };
     if problems.is_empty() {
-        check_with(site, units, level >= FeatureLevel::Four).into_iter().chain(check_site_with(site, functions, rules)).collect()
+        check_with(site, units, level >= FeatureLevel::Four)
+            .into_iter()
+            .chain(check_site_with(site, functions, rules))
+            .collect()
     } else {
         problems
     }

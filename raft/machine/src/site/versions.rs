@@ -1,7 +1,7 @@
 //! The recent versions of the site configuration (ADR 0086). They are kept from feature level 4.
 //!
-//! A version stores only the items that it changed or removed. An earlier configuration is rebuilt from the active one by undoing the later
-//! versions, newest first.
+//! A version stores only the items that it changed or removed. An earlier configuration is rebuilt
+//! from the active one by undoing the later versions, newest first.
 
 use super::diff::{diff, redact_secrets};
 use crate::Machine;
@@ -16,11 +16,13 @@ pub const BROWSER: &str = "browser";
 
 /// The most versions that are kept. They cover a day of setting up an apparatus.
 const VERSIONS_MAX: usize = 50;
-/// The most tags and other items that all versions keep together. They take about 10 MB while a snapshot is encoded.
+/// The most tags and other items that all versions keep together. They take about 10 MB while a
+/// snapshot is encoded.
 const ITEMS_MAX: usize = 10_000;
 /// The most lines of its diff that a version keeps. They fill several screens.
 const CHANGES_MAX: usize = 200;
-/// The longest line that keeps its values, in bytes. The lines of all versions then take at most 5 MB.
+/// The longest line that keeps its values, in bytes. The lines of all versions then take at most
+/// 5 MB.
 const CHANGE_LEN_MAX: usize = 500;
 
 /// The recent versions, oldest first and without gaps. The last one is the active configuration.
@@ -40,7 +42,8 @@ pub struct SiteVersion {
     pub change_count: u64,
     /// The previous configuration, without the items and tags that stayed the same.
     pub replaced: SiteSpec,
-    /// The items that the previous configuration did not have, such as `devices/oven` or `tags/oven/power`.
+    /// The items that the previous configuration did not have, such as `devices/oven` or
+    /// `tags/oven/power`.
     pub added: BTreeSet<String>,
 }
 
@@ -51,7 +54,12 @@ impl Machine {
     }
 
     /// Records the active configuration as a new version.
-    pub(super) fn record_site_version(&mut self, previous: &SiteSpec, changes: &[String], origin: &RequestOrigin) {
+    pub(super) fn record_site_version(
+        &mut self,
+        previous: &SiteSpec,
+        changes: &[String],
+        origin: &RequestOrigin,
+    ) {
         let (replaced, added) = difference(previous, &self.site);
         self.site_versions.push_back(Arc::new(SiteVersion {
             number: self.site_version,
@@ -59,19 +67,31 @@ impl Machine {
             actor: origin.actor.clone(),
             reason: origin.reason.clone(),
             is_from_browser: origin.client == BROWSER,
-            changes: changes.iter().take(CHANGES_MAX).map(|line| stored_line(line)).collect(),
+            changes: changes
+                .iter()
+                .take(CHANGES_MAX)
+                .map(|line| stored_line(line))
+                .collect(),
             change_count: changes.len() as u64,
             replaced,
             added,
         }));
-        let mut items: usize = self.site_versions.iter().map(|version| version.item_count()).sum();
+        let mut items: usize = self
+            .site_versions
+            .iter()
+            .map(|version| version.item_count())
+            .sum();
         while self.site_versions.len() > VERSIONS_MAX || items > ITEMS_MAX {
-            items -= self.site_versions.pop_front().map_or(items, |oldest| oldest.item_count());
+            items -= self
+                .site_versions
+                .pop_front()
+                .map_or(items, |oldest| oldest.item_count());
         }
     }
 }
 
-/// Returns the configuration of a version, or `None` if it is not kept. `active` is the number and the configuration of the active version.
+/// Returns the configuration of a version, or `None` if it is not kept. `active` is the number and
+/// the configuration of the active version.
 #[must_use]
 pub fn site_at(active: (u64, &SiteSpec), versions: &SiteVersions, number: u64) -> Option<SiteSpec> {
     let later_count = usize::try_from(active.0.checked_sub(number)?).ok()?;
@@ -85,39 +105,80 @@ pub fn site_at(active: (u64, &SiteSpec), versions: &SiteVersions, number: u64) -
     Some(site)
 }
 
-/// Returns the lines of a plan that would undo edits in the browser, each with its edit. `active` is the same as for [`site_at`].
+/// Returns the lines of a plan that would undo edits in the browser, each with its edit. `active`
+/// is the same as for [`site_at`].
 #[must_use]
-pub fn undone_edits<'v>(active: (u64, &SiteSpec), versions: &'v SiteVersions, planned: &[String]) -> Vec<(String, &'v SiteVersion)> {
-    let mut edits: Vec<_> = planned.iter().map(|line| undone_edit(versions, line)).collect();
-    // No version has lines for the keys of an item that was removed and added again. They are compared with the item before its removal.
-    for version in versions.iter().rev().filter(|version| version.is_from_browser) {
-        let later_files = versions.iter().filter(|later| later.number > version.number && !later.is_from_browser);
-        let is_set_by_file = |item: &str| later_files.clone().flat_map(|later| &later.changes).any(|line| is_about(line, item));
-        let removed: Vec<&str> =
-            version.changes.iter().filter_map(|line| line.strip_prefix("- ")).filter(|item| !is_set_by_file(item)).collect();
-        let mut open = planned.iter().zip(&mut edits).filter(|(_, edit)| edit.is_none()).collect::<Vec<_>>();
+pub fn undone_edits<'v>(
+    active: (u64, &SiteSpec),
+    versions: &'v SiteVersions,
+    planned: &[String],
+) -> Vec<(String, &'v SiteVersion)> {
+    let mut edits: Vec<_> = planned
+        .iter()
+        .map(|line| undone_edit(versions, line))
+        .collect();
+    // No version has lines for the keys of an item that was removed and added again. They are
+    // compared with the item before its removal.
+    for version in versions
+        .iter()
+        .rev()
+        .filter(|version| version.is_from_browser)
+    {
+        let later_files = versions
+            .iter()
+            .filter(|later| later.number > version.number && !later.is_from_browser);
+        let is_set_by_file = |item: &str| {
+            later_files
+                .clone()
+                .flat_map(|later| &later.changes)
+                .any(|line| is_about(line, item))
+        };
+        let removed: Vec<&str> = version
+            .changes
+            .iter()
+            .filter_map(|line| line.strip_prefix("- "))
+            .filter(|item| !is_set_by_file(item))
+            .collect();
+        let mut open = planned
+            .iter()
+            .zip(&mut edits)
+            .filter(|(_, edit)| edit.is_none())
+            .collect::<Vec<_>>();
         open.retain(|(line, _)| removed.iter().any(|item| is_about(line, item)));
         if open.is_empty() {
             continue;
         }
-        let Some(before) = site_at(active, versions, version.number.saturating_sub(1)) else { continue };
+        let Some(before) = site_at(active, versions, version.number.saturating_sub(1)) else {
+            continue;
+        };
         let restoring: BTreeSet<String> = diff(active.1, &before).into_iter().collect();
         for (line, edit) in open {
             *edit = restoring.contains(line).then_some(&**version);
         }
     }
-    planned.iter().zip(edits).filter_map(|(line, edit)| Some((line.clone(), edit?))).collect()
+    planned
+        .iter()
+        .zip(edits)
+        .filter_map(|(line, edit)| Some((line.clone(), edit?)))
+        .collect()
 }
 
 /// Returns whether a line is about an item, such as `devices.oven`, or about a part of it.
 fn is_about(line: &str, item: &str) -> bool {
-    key_of(line).strip_prefix(item).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    key_of(line)
+        .strip_prefix(item)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// Returns the latest edit in the browser that a line of a plan would undo. A line undoes an edit if it brings back the state before it.
+/// Returns the latest edit in the browser that a line of a plan would undo. A line undoes an edit
+/// if it brings back the state before it.
 fn undone_edit<'v>(versions: &'v SiteVersions, planned: &str) -> Option<&'v SiteVersion> {
     for version in versions.iter().rev() {
-        for made in version.changes.iter().filter(|made| key_of(made) == key_of(planned)) {
+        for made in version
+            .changes
+            .iter()
+            .filter(|made| key_of(made) == key_of(planned))
+        {
             // A later file has set this key, so its author has seen the earlier edits.
             if !version.is_from_browser {
                 return None;
@@ -132,7 +193,10 @@ fn undone_edit<'v>(versions: &'v SiteVersions, planned: &str) -> Option<&'v Site
 
 /// Returns the key of a line such as `+ devices.oven` or `~ devices.oven.poll: 1s -> 2s`.
 fn key_of(line: &str) -> &str {
-    line.split(':').next().and_then(|start| start.get(2..)).unwrap_or_default()
+    line.split(':')
+        .next()
+        .and_then(|start| start.get(2..))
+        .unwrap_or_default()
 }
 
 /// Compares two lines about the same key.
@@ -140,8 +204,13 @@ fn reverses(planned: &str, made: &str) -> bool {
     match (planned.split_once(": "), made.split_once(": ")) {
         // A value can itself contain an arrow, so each arrow is tried.
         (Some((_, planned)), Some((_, made))) => {
-            let mut new_values = planned.match_indices(" -> ").map(|(at, arrow)| &planned[at + arrow.len()..]);
-            new_values.any(|new| made.strip_prefix(new).is_some_and(|rest| rest.starts_with(" -> ")))
+            let mut new_values = planned
+                .match_indices(" -> ")
+                .map(|(at, arrow)| &planned[at + arrow.len()..]);
+            new_values.any(|new| {
+                made.strip_prefix(new)
+                    .is_some_and(|rest| rest.starts_with(" -> "))
+            })
         }
         // Without the values of the edit, any change of the key may undo it.
         _ => made.starts_with('~') || planned.get(..1) != made.get(..1),
@@ -149,18 +218,28 @@ fn reverses(planned: &str, made: &str) -> bool {
 }
 
 fn stored_line(line: &str) -> String {
-    let mut stored = if line.len() > CHANGE_LEN_MAX { format!("~ {}", key_of(line)) } else { line.to_owned() };
+    let mut stored = if line.len() > CHANGE_LEN_MAX {
+        format!("~ {}", key_of(line))
+    } else {
+        line.to_owned()
+    };
     redact_secrets(&mut stored);
     stored
 }
 
-/// Returns the items of `old` that `new` changes or removes, and the names of the items that it adds.
+/// Returns the items of `old` that `new` changes or removes, and the names of the items that it
+/// adds.
 fn difference(old: &SiteSpec, new: &SiteSpec) -> (SiteSpec, BTreeSet<String>) {
     let mut added = BTreeSet::new();
     let mut devices = replaced_items("devices", &old.devices, &new.devices, &mut added);
     for (name, device) in &mut devices {
         if let Some(next) = new.devices.get(name) {
-            device.tags = TagMap::from(replaced_items(&format!("tags/{name}"), &device.tags, &next.tags, &mut added));
+            device.tags = TagMap::from(replaced_items(
+                &format!("tags/{name}"),
+                &device.tags,
+                &next.tags,
+                &mut added,
+            ));
         }
     }
     let replaced = SiteSpec {
@@ -184,8 +263,15 @@ fn replaced_items<T: Clone + PartialEq>(
     new: &BTreeMap<Name, T>,
     added: &mut BTreeSet<String>,
 ) -> BTreeMap<Name, T> {
-    added.extend(new.keys().filter(|name| !old.contains_key(*name)).map(|name| format!("{table}/{name}")));
-    old.iter().filter(|(name, item)| new.get(*name) != Some(*item)).map(|(name, item)| (name.clone(), item.clone())).collect()
+    added.extend(
+        new.keys()
+            .filter(|name| !old.contains_key(*name))
+            .map(|name| format!("{table}/{name}")),
+    );
+    old.iter()
+        .filter(|(name, item)| new.get(*name) != Some(*item))
+        .map(|(name, item)| (name.clone(), item.clone()))
+        .collect()
 }
 
 impl SiteVersion {
@@ -195,7 +281,11 @@ impl SiteVersion {
         let mut devices = replaced.devices.clone();
         for (name, device) in &mut devices {
             if let Some(next) = site.devices.get(name) {
-                device.tags = TagMap::from(self.restore(&format!("tags/{name}"), BTreeMap::clone(&next.tags), &device.tags));
+                device.tags = TagMap::from(self.restore(
+                    &format!("tags/{name}"),
+                    BTreeMap::clone(&next.tags),
+                    &device.tags,
+                ));
             }
         }
         SiteSpec {
@@ -212,16 +302,40 @@ impl SiteVersion {
         }
     }
 
-    fn restore<T: Clone>(&self, table: &str, mut items: BTreeMap<Name, T>, replaced: &BTreeMap<Name, T>) -> BTreeMap<Name, T> {
+    fn restore<T: Clone>(
+        &self,
+        table: &str,
+        mut items: BTreeMap<Name, T>,
+        replaced: &BTreeMap<Name, T>,
+    ) -> BTreeMap<Name, T> {
         items.retain(|name, _| !self.added.contains(&format!("{table}/{name}")));
         items.extend(replaced.clone());
         items
     }
 
     fn item_count(&self) -> usize {
-        let SiteSpec { segments, devices, groups, conditions, interlocks, classes, routes, sinks, publish, .. } = &self.replaced;
+        let SiteSpec {
+            segments,
+            devices,
+            groups,
+            conditions,
+            interlocks,
+            classes,
+            routes,
+            sinks,
+            publish,
+            ..
+        } = &self.replaced;
         let tags: usize = devices.values().map(|device| device.tags.len()).sum();
-        let tables = [segments.len(), devices.len(), groups.len(), conditions.len(), interlocks.len(), classes.len(), routes.len()];
+        let tables = [
+            segments.len(),
+            devices.len(),
+            groups.len(),
+            conditions.len(),
+            interlocks.len(),
+            classes.len(),
+            routes.len(),
+        ];
         tags + tables.iter().sum::<usize>() + sinks.len() + publish.len() + self.added.len()
     }
 }

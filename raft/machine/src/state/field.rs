@@ -1,8 +1,10 @@
-//! The records that result from reports about the field: reconciliation outcomes, drifts, write holds, quarantines and reach.
+//! The records that result from reports about the field: reconciliation outcomes, drifts, write
+//! holds, quarantines and reach.
 
 use labkeeper_model::{Epoch, Message, Name, NodeId, Timestamp, Value, msg};
 
-/// The result of a new owner's reconciliation of one setpoint with the value that it read from the device.
+/// The result of a new owner's reconciliation of one setpoint with the value that it read from the
+/// device.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReconcileOutcome {
     /// The device has the desired value.
@@ -19,7 +21,8 @@ pub enum ReconcileOutcome {
     },
     /// The safe value was written to the device.
     DrivenSafe {
-        /// After a takeover, the value that the device had. After an interlock trip, the safe value.
+        /// After a takeover, the value that the device had. After an interlock trip, the safe
+        /// value.
         actual: Value,
     },
     /// Nothing was written, because an operator must confirm first.
@@ -49,14 +52,18 @@ impl ReconcileOutcome {
     #[must_use]
     pub const fn actual(&self) -> Option<&Value> {
         match self {
-            Self::Adopted { actual } | Self::Reasserted { actual } | Self::DrivenSafe { actual } | Self::Held { actual } => Some(actual),
+            Self::Adopted { actual }
+            | Self::Reasserted { actual }
+            | Self::DrivenSafe { actual }
+            | Self::Held { actual } => Some(actual),
             Self::Matches | Self::Unreadable => None,
         }
     }
 }
 
-/// A difference between a setpoint and the device's value, which began with a takeover or an interlock trip. It ends with the next
-/// setpoint, or with the next takeover that finds the two values equal.
+/// A difference between a setpoint and the device's value, which began with a takeover or an
+/// interlock trip. It ends with the next setpoint, or with the next takeover that finds the two
+/// values equal.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Drift {
     /// The value that the owner found, and the action that it took.
@@ -84,9 +91,11 @@ pub struct Hold {
 pub enum HoldReason {
     /// The tag is configured with `takeover = "hold"`.
     Policy,
-    /// The tag is dangerous, and only the lease protects its device from a late write of a lost owner.
+    /// The tag is dangerous, and only the lease protects its device from a late write of a lost
+    /// owner.
     Dangerous,
-    /// The site was restored, so the tag's setpoint and safe value may be outdated. Not even an interlock writes to it.
+    /// The site was restored, so the tag's setpoint and safe value may be outdated. Not even an
+    /// interlock writes to it.
     Restored,
     /// The tag has `takeover = "reassert"`, and control has returned too late for that.
     Outage,
@@ -127,7 +136,8 @@ pub struct ReachReport {
     pub reached: u32,
     /// The total number of devices.
     pub total: u32,
-    /// When the node reported this, in site time. An owner's report of a repaired path has the time of its grant.
+    /// When the node reported this, in site time. An owner's report of a repaired path has the time
+    /// of its grant.
     pub at: Timestamp,
     /// When the node's reach last changed between poor and good.
     pub since: Timestamp,
@@ -141,7 +151,8 @@ impl ReachReport {
         (self.reached as u64) * 2 < self.total as u64
     }
 
-    /// Returns whether the reporting node would be a better owner: it reaches at least half of the devices, and more than `owner` reports.
+    /// Returns whether the reporting node would be a better owner: it reaches at least half of the
+    /// devices, and more than `owner` reports.
     #[must_use]
     pub const fn is_clearly_better_than(&self, owner: &Self) -> bool {
         self.total > 0 && !self.is_poor() && self.reached > owner.reached
@@ -153,20 +164,41 @@ mod tests {
     use super::*;
 
     const fn report(reached: u32, total: u32) -> ReachReport {
-        ReachReport { reached, total, at: Timestamp(0), since: Timestamp(0) }
+        ReachReport {
+            reached,
+            total,
+            at: Timestamp(0),
+            since: Timestamp(0),
+        }
     }
 
     #[test]
     fn reach_is_poor_below_half_but_not_for_zero_devices() {
-        let cases = [(0, 0, false), (0, 1, true), (1, 2, false), (1, 3, true), (2, 4, false), (u32::MAX, u32::MAX, false)];
+        let cases = [
+            (0, 0, false),
+            (0, 1, true),
+            (1, 2, false),
+            (1, 3, true),
+            (2, 4, false),
+            (u32::MAX, u32::MAX, false),
+        ];
         for (reached, total, poor) in cases {
-            assert_eq!(report(reached, total).is_poor(), poor, "{reached} of {total}");
+            assert_eq!(
+                report(reached, total).is_poor(),
+                poor,
+                "{reached} of {total}"
+            );
         }
     }
 
     #[test]
     fn better_reach_needs_at_least_half_and_more_than_the_owner() {
-        let cases = [((2, 4), (1, 4), true), ((1, 4), (0, 4), false), ((2, 4), (2, 4), false), ((0, 0), (0, 4), false)];
+        let cases = [
+            ((2, 4), (1, 4), true),
+            ((1, 4), (0, 4), false),
+            ((2, 4), (2, 4), false),
+            ((0, 0), (0, 4), false),
+        ];
         for ((reached, total), owner, better) in cases {
             assert_eq!(
                 report(reached, total).is_clearly_better_than(&report(owner.0, owner.1)),

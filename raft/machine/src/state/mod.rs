@@ -1,13 +1,19 @@
-//! The records of the state, as plain data. Setpoints, tag commands and audit entries are here. Sessions and ownership are in `ownership`,
-//! and the owners' reports about devices and tags are in `field`.
+//! The records of the state, as plain data. Setpoints, tag commands and audit entries are here.
+//! Sessions and ownership are in `ownership`, and the owners' reports about devices and tags are in
+//! `field`.
 
 mod field;
 mod ownership;
 
 pub use field::{Drift, Hold, HoldReason, Quarantine, ReachReport, ReconcileOutcome};
-pub use ownership::{Cooldown, Ownership, Session, TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy};
+pub use ownership::{
+    Cooldown, Ownership, Session, TakeoverCause, TakeoverRecord, TakeoverReport, Vacancy,
+};
 
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, LogIndex, Message, NodeId, Revision, TagPath, Timestamp, Value};
+use labkeeper_model::{
+    CommandId, CommandState, Epoch, ErrorCode, LogIndex, Message, NodeId, Revision, TagPath,
+    Timestamp, Value,
+};
 
 /// A tag's setpoint: the desired value. Its state is that of the command that set it.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,10 +36,12 @@ pub struct Setpoint {
 /// The kind of a tag command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CommandKind {
-    /// A desired value. It is absolute, so a newer one supersedes an older one, and writing it again is harmless.
+    /// A desired value. It is absolute, so a newer one supersedes an older one, and writing it
+    /// again is harmless.
     #[default]
     Setpoint,
-    /// A write that must not be repeated. It is executed at most once, in log order, and never merged with another.
+    /// A write that must not be repeated. It is executed at most once, in log order, and never
+    /// merged with another.
     Action,
 }
 
@@ -48,7 +56,8 @@ impl CommandKind {
     }
 }
 
-/// A setpoint or action command with its outcome. This record makes a retry with the same id idempotent.
+/// A setpoint or action command with its outcome. This record makes a retry with the same id
+/// idempotent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TagCommand {
     pub id: CommandId,
@@ -67,8 +76,8 @@ pub struct TagCommand {
     pub reason: String,
     /// The log entry that committed or rejected the command.
     pub log_index: LogIndex,
-    /// The states that the command reached, in order, each with its time. Never empty. There are at most seven, because states only go
-    /// forward.
+    /// The states that the command reached, in order, each with its time. Never empty. There are at
+    /// most seven, because states only go forward.
     pub steps: Vec<(CommandState, Timestamp)>,
     /// The cause, if the command did not succeed.
     pub error: Option<(ErrorCode, Message)>,
@@ -77,8 +86,8 @@ pub struct TagCommand {
     pub kind: CommandKind,
     /// The requested maximum ramp rate, in units per second.
     pub ramp_per_s: Option<f64>,
-    /// For an action: the value of the device's own counter before the action was sent. For a setpoint of a kept tag that
-    /// has not been sent: the tag's previous value.
+    /// For an action: the value of the device's own counter before the action was sent. For a
+    /// setpoint of a kept tag that has not been sent: the tag's previous value.
     pub probe_before: Option<Value>,
     /// The epoch under which an owner reported `dispatched`.
     pub dispatched_epoch: Option<Epoch>,
@@ -86,8 +95,8 @@ pub struct TagCommand {
     pub call: ActionCall,
 }
 
-/// The data that a command exchanges with the method of a Python driver. It is empty below feature level 3. The state machine treats the
-/// JSON as opaque text.
+/// The data that a command exchanges with the method of a Python driver. It is empty below feature
+/// level 3. The state machine treats the JSON as opaque text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ActionCall {
     /// The named arguments as a JSON object; empty for none.
@@ -112,7 +121,9 @@ impl TagCommand {
     /// Returns the command's current state.
     #[must_use]
     pub fn state(&self) -> CommandState {
-        self.steps.last().map_or(CommandState::Unknown, |step| step.0)
+        self.steps
+            .last()
+            .map_or(CommandState::Unknown, |step| step.0)
     }
 }
 
@@ -125,9 +136,11 @@ pub struct AuditEntry {
     /// The site time.
     pub time: Timestamp,
     pub actor: String,
-    /// The kind of event: `setpoint`, `site`, `node`, `session`, `ownership`, `drain`, `takeover`, `reconcile`, `hold`, `quarantine`,
-    /// `level`, `control`, `interlock`, `alarm`, `action`, `ramp`, `select`, `access`, `person`, `token`, `secret`, `login`, `permit`,
-    /// `refusal`, `command`, `outcome`, `keys`, `notify`, `note`, `time`, `outage`, `run`, `restore` or `recover`.
+    /// The kind of event: `setpoint`, `site`, `node`, `session`, `ownership`, `drain`, `takeover`,
+    /// `reconcile`, `hold`, `quarantine`, `level`, `control`, `interlock`, `alarm`, `action`,
+    /// `ramp`, `select`, `access`, `person`, `token`, `secret`, `login`, `permit`, `refusal`,
+    /// `command`, `outcome`, `keys`, `notify`, `note`, `time`, `outage`, `run`, `restore` or
+    /// `recover`.
     pub action: String,
     /// The object that the action applied to.
     pub target: String,
@@ -143,10 +156,12 @@ pub struct AuditEntry {
     pub before: String,
     /// The value after the change.
     pub after: String,
-    /// How the actor authenticated: `password`, `token ID` or `local`. Empty if the name was only claimed.
+    /// How the actor authenticated: `password`, `token ID` or `local`. Empty if the name was only
+    /// claimed.
     pub auth_method: String,
     /// The client's address; empty if it is unknown.
     pub from: String,
-    /// The hash over this entry and all earlier ones; see [`crate::chain`]. `None` for an entry from a version without hashes.
+    /// The hash over this entry and all earlier ones; see [`crate::chain`]. `None` for an entry
+    /// from a version without hashes.
     pub hash: Option<crate::chain::Hash>,
 }

@@ -18,18 +18,19 @@ pub struct Session {
     pub opened: Timestamp,
     /// When the session was last renewed. Opening it counts as the first renewal.
     pub renewed: Timestamp,
-    /// If the newest renewals came too late to extend the lease, the time from the last one that did until `renewed`. Otherwise zero.
-    /// Always zero below feature level 4.
+    /// If the newest renewals came too late to extend the lease, the time from the last one that
+    /// did until `renewed`. Otherwise zero. Always zero below feature level 4.
     pub lapse: Duration,
     /// When the session ended; `None` while it is alive.
     pub ended: Option<Timestamp>,
-    /// The terms from which the node computes its lease, and from which the leader computes how long to wait before it expires the session.
+    /// The terms from which the node computes its lease, and from which the leader computes how
+    /// long to wait before it expires the session.
     pub terms: LeaseTerms,
 }
 
 impl Session {
-    /// Returns the value of `lapse` after a renewal at `now`. Renewals that have waited for a stalled log arrive together. A later
-    /// one shows that the node still uses the session.
+    /// Returns the value of `lapse` after a renewal at `now`. Renewals that have waited for a
+    /// stalled log arrive together. A later one shows that the node still uses the session.
     pub(crate) fn lapse_after_renewal(&self, now: Timestamp) -> Duration {
         let interval = now.saturating_since(self.renewed);
         if interval > self.terms.lease {
@@ -43,7 +44,11 @@ impl Session {
 
     /// Returns the time of the last renewal that extended the lease.
     pub(crate) fn last_timely_renewal(&self) -> Timestamp {
-        Timestamp(self.renewed.0.saturating_sub(i64::try_from(self.lapse.as_nanos()).unwrap_or(i64::MAX)))
+        Timestamp(
+            self.renewed
+                .0
+                .saturating_sub(i64::try_from(self.lapse.as_nanos()).unwrap_or(i64::MAX)),
+        )
     }
 }
 
@@ -54,11 +59,13 @@ pub struct Ownership {
     pub owner: Option<NodeId>,
     /// The session under which the segment was granted; 0 without an owner.
     pub session: SessionId,
-    /// The fencing token. It grows with each grant, including a grant to no node, and is kept when the segment is removed from the site.
+    /// The fencing token. It grows with each grant, including a grant to no node, and is kept when
+    /// the segment is removed from the site.
     pub epoch: Epoch,
     /// The time of the last grant.
     pub since: Timestamp,
-    /// The target of a planned move, which gets the segment once the owner has released it. The owner keeps control until then.
+    /// The target of a planned move, which gets the segment once the owner has released it. The
+    /// owner keeps control until then.
     pub successor: Option<NodeId>,
     /// How the last owner left the segment. Set only while the segment is unowned.
     pub vacancy: Option<Vacancy>,
@@ -126,7 +133,8 @@ impl TakeoverCause {
         }
     }
 
-    /// Returns whether the previous owner never confirmed that it had stopped. Its process may be frozen, and may resume later.
+    /// Returns whether the previous owner never confirmed that it had stopped. Its process may be
+    /// frozen, and may resume later.
     #[must_use]
     pub const fn is_unplanned(self) -> bool {
         matches!(self, Self::SessionExpired)
@@ -160,12 +168,13 @@ pub struct TakeoverRecord {
     pub log_index: LogIndex,
     /// The new owner's report; `None` until it arrives.
     pub report: Option<TakeoverReport>,
-    /// Whether the new owner has had control under this grant; `None` without a report, and below feature level 4.
+    /// Whether the new owner has had control under this grant; `None` without a report, and below
+    /// feature level 4.
     pub gained_control: Option<bool>,
 }
 
-/// The timing of a takeover, by the new owner's clock. When it is stored, the times are clamped so that no step precedes the grant or the
-/// step before it.
+/// The timing of a takeover, by the new owner's clock. When it is stored, the times are clamped so
+/// that no step precedes the grant or the step before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TakeoverReport {
     /// When the first device was connected.
@@ -181,15 +190,22 @@ pub struct TakeoverReport {
 }
 
 impl TakeoverRecord {
-    /// Returns when the outage began. If the previous owner was lost or restarted, this is its last renewal. Otherwise it is the time of
-    /// its release, or the time of the grant if there was no previous owner.
+    /// Returns when the outage began. If the previous owner was lost or restarted, this is its last
+    /// renewal. Otherwise it is the time of its release, or the time of the grant if there was no
+    /// previous owner.
     #[must_use]
     pub fn began(&self) -> Timestamp {
-        let lost = self.last_renewal.filter(|_| matches!(self.cause, TakeoverCause::SessionExpired | TakeoverCause::Restarted));
+        let lost = self.last_renewal.filter(|_| {
+            matches!(
+                self.cause,
+                TakeoverCause::SessionExpired | TakeoverCause::Restarted
+            )
+        });
         lost.or(self.ended).unwrap_or(self.assigned)
     }
 
-    /// Returns when the previous owner was last known to have control. A planned exit can be committed long after a loss of quorum.
+    /// Returns when the previous owner was last known to have control. A planned exit can be
+    /// committed long after a loss of quorum.
     pub(crate) fn last_controlled(&self) -> Timestamp {
         self.last_renewal.unwrap_or_else(|| self.began())
     }
@@ -197,7 +213,8 @@ impl TakeoverRecord {
     /// Returns how long the segment was uncontrolled; `None` until the new owner has reported.
     #[must_use]
     pub fn gap(&self) -> Option<Duration> {
-        self.report.map(|report| report.enabled.saturating_since(self.began()))
+        self.report
+            .map(|report| report.enabled.saturating_since(self.began()))
     }
 }
 
@@ -225,25 +242,50 @@ mod tests {
             ended: Some(at(2_600)),
             assigned: at(2_600),
             log_index: 9,
-            report: Some(TakeoverReport { connected: at(2_650), read: at(2_700), enabled: at(2_750), devices_reached: 3, devices: 4 }),
+            report: Some(TakeoverReport {
+                connected: at(2_650),
+                read: at(2_700),
+                enabled: at(2_750),
+                devices_reached: 3,
+                devices: 4,
+            }),
             gained_control: None,
         }
     }
 
     #[test]
     fn gap_starts_at_last_renewal_if_lost_and_at_release_if_planned() {
-        assert_eq!(record(TakeoverCause::SessionExpired).gap(), Some(Duration::from_millis(1_750)));
-        assert_eq!(record(TakeoverCause::Drained).gap(), Some(Duration::from_millis(150)));
-        assert_eq!(TakeoverRecord { report: None, ..record(TakeoverCause::Drained) }.gap(), None);
         assert_eq!(
-            TakeoverRecord { ended: None, last_renewal: None, ..record(TakeoverCause::FirstOwner) }.began(),
+            record(TakeoverCause::SessionExpired).gap(),
+            Some(Duration::from_millis(1_750))
+        );
+        assert_eq!(
+            record(TakeoverCause::Drained).gap(),
+            Some(Duration::from_millis(150))
+        );
+        assert_eq!(
+            TakeoverRecord {
+                report: None,
+                ..record(TakeoverCause::Drained)
+            }
+            .gap(),
+            None
+        );
+        assert_eq!(
+            TakeoverRecord {
+                ended: None,
+                last_renewal: None,
+                ..record(TakeoverCause::FirstOwner)
+            }
+            .began(),
             Timestamp::from_millis(2_600)
         );
     }
 
     #[test]
     fn every_cause_has_its_own_description() {
-        let descriptions: std::collections::BTreeSet<String> = TakeoverCause::ALL.iter().map(ToString::to_string).collect();
+        let descriptions: std::collections::BTreeSet<String> =
+            TakeoverCause::ALL.iter().map(ToString::to_string).collect();
         assert_eq!(descriptions.len(), 11);
     }
 }

@@ -2,7 +2,10 @@
 
 use labkeeper_machine::alarms::AlarmCommand;
 use labkeeper_machine::notifications::ATTEMPTS_MAX;
-use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, NotificationCommand, Operation, RequestOrigin};
+use labkeeper_machine::{
+    EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, NotificationCommand, Operation,
+    RequestOrigin,
+};
 use labkeeper_model::site::{PublishSpec, RouteSpec, SiteSpec};
 use labkeeper_model::{AlarmId, LeaseTerms, Name, NodeId, SessionId, Timestamp};
 
@@ -20,33 +23,84 @@ impl Lab {
     fn at_level(level: FeatureLevel) -> Self {
         let mut lab = Self(Machine::new());
         let (grpc, http) = ("host:1".into(), "http://host:2".into());
-        let node = NodeInfo { name: name("a"), instance: [1; 16], grpc, http, reach: vec!["*".into()], driver_digests: [].into() };
-        assert!(lab.apply(LogCommand::InitializeSite { level, site_id: [1; 16], node }));
-        assert!(lab.apply(LogCommand::OpenSession { node: NodeId(1), after: SessionId(0), terms: LeaseTerms::default() }));
+        let node = NodeInfo {
+            name: name("a"),
+            instance: [1; 16],
+            grpc,
+            http,
+            reach: vec!["*".into()],
+            driver_digests: [].into(),
+        };
+        assert!(lab.apply(LogCommand::InitializeSite {
+            level,
+            site_id: [1; 16],
+            node
+        }));
+        assert!(lab.apply(LogCommand::OpenSession {
+            node: NodeId(1),
+            after: SessionId(0),
+            terms: LeaseTerms::default()
+        }));
         lab.configure(&["house", "cloud"]);
         assert!(lab.report(DISK, true));
         lab
     }
 
-    /// Applies a command to a state machine that was just loaded from a snapshot. Returns whether it was accepted.
+    /// Applies a command to a state machine that was just loaded from a snapshot. Returns whether
+    /// it was accepted.
     fn apply(&mut self, command: LogCommand) -> bool {
         self.0 = Machine::restore(self.0.dump());
-        let stamp = EntryStamp { index: self.0.applied() + 1, time: Timestamp::from_millis(1_000_000), term: 1 };
+        let stamp = EntryStamp {
+            index: self.0.applied() + 1,
+            time: Timestamp::from_millis(1_000_000),
+            term: 1,
+        };
         self.0.apply(stamp, command).reply.is_ok()
     }
 
     fn configure(&mut self, publishers: &[&str]) {
-        let broker = |text: &str| PublishSpec { mqtt: format!("{text}.invalid:1883"), prefix: text.into(), ..PublishSpec::default() };
-        let publish = publishers.iter().copied().map(|text| (name(text), broker(text))).collect();
-        let route = RouteSpec { webhook: Some("http://pager.invalid/".into()), ..RouteSpec::default() };
-        let site = SiteSpec { routes: [(name("ops"), route)].into(), publish, ..SiteSpec::default() };
-        assert!(self.apply(Operation::ApplySite { site, expected_version: None }.into_command(RequestOrigin::new("ann", ""))));
+        let broker = |text: &str| PublishSpec {
+            mqtt: format!("{text}.invalid:1883"),
+            prefix: text.into(),
+            ..PublishSpec::default()
+        };
+        let publish = publishers
+            .iter()
+            .copied()
+            .map(|text| (name(text), broker(text)))
+            .collect();
+        let route = RouteSpec {
+            webhook: Some("http://pager.invalid/".into()),
+            ..RouteSpec::default()
+        };
+        let site = SiteSpec {
+            routes: [(name("ops"), route)].into(),
+            publish,
+            ..SiteSpec::default()
+        };
+        assert!(
+            self.apply(
+                Operation::ApplySite {
+                    site,
+                    expected_version: None
+                }
+                .into_command(RequestOrigin::new("ann", ""))
+            )
+        );
     }
 
     fn report(&mut self, alarm: &str, is_active: bool) -> bool {
-        let reports = vec![(AlarmId::parse(alarm).expect("an id"), is_active, "a cause".to_owned())];
+        let reports = vec![(
+            AlarmId::parse(alarm).expect("an id"),
+            is_active,
+            "a cause".to_owned(),
+        )];
         let session = self.0.session(NodeId(1)).expect("a session").id;
-        self.apply(LogCommand::Alarm(AlarmCommand::ReportSystem { node: NodeId(1), session, reports }))
+        self.apply(LogCommand::Alarm(AlarmCommand::ReportSystem {
+            node: NodeId(1),
+            session,
+            reports,
+        }))
     }
 
     fn record(&mut self, result: NotificationCommand) {
@@ -54,15 +108,25 @@ impl Lab {
     }
 
     fn fail(&mut self, number: u64, attempts: std::ops::RangeInclusive<u32>) {
-        attempts.for_each(|attempt| self.record(NotificationCommand::Failed { number, attempt, error: "503".into() }));
+        attempts.for_each(|attempt| {
+            self.record(NotificationCommand::Failed {
+                number,
+                attempt,
+                error: "503".into(),
+            })
+        });
     }
 
     fn is_pending(&self, number: u64) -> bool {
-        self.0.pending_notifications().any(|pending| pending.number == number)
+        self.0
+            .pending_notifications()
+            .any(|pending| pending.number == number)
     }
 
     fn is_active(&self, alarm: &str) -> bool {
-        self.0.alarm_records().any(|(id, record)| id.as_str() == alarm && record.reported().active.is_some())
+        self.0
+            .alarm_records()
+            .any(|(id, record)| id.as_str() == alarm && record.reported().active.is_some())
     }
 }
 
@@ -73,10 +137,16 @@ fn notification_is_retried_until_its_alarm_ends_from_level_four() {
         lab.fail(1, 1..=ATTEMPTS_MAX - 1);
         assert!(!lab.is_active(ROUTE_FAILED));
         lab.fail(1, ATTEMPTS_MAX..=100);
-        assert_eq!((lab.is_pending(1), lab.is_active(ROUTE_FAILED)), (is_retried, true));
+        assert_eq!(
+            (lab.is_pending(1), lab.is_active(ROUTE_FAILED)),
+            (is_retried, true)
+        );
         assert!(lab.report(DISK, false));
         lab.fail(1, 101..=101);
-        assert_eq!((lab.is_pending(1), lab.0.given_up_notifications().count()), (false, 1));
+        assert_eq!(
+            (lab.is_pending(1), lab.0.given_up_notifications().count()),
+            (false, 1)
+        );
     }
 }
 
@@ -87,27 +157,47 @@ fn late_delivery_clears_the_alarm_of_the_route_and_drops_its_notification() {
     lab.fail(2, 1..=40);
     assert!(lab.is_pending(2));
     lab.record(NotificationCommand::Sent { numbers: vec![1] });
-    assert_eq!((lab.is_active(ROUTE_FAILED), lab.is_pending(2), lab.0.given_up_notifications().count()), (false, false, 0));
+    assert_eq!(
+        (
+            lab.is_active(ROUTE_FAILED),
+            lab.is_pending(2),
+            lab.0.given_up_notifications().count()
+        ),
+        (false, false, 0)
+    );
 }
 
 #[test]
 fn permanent_refusal_raises_the_alarm_at_once_and_until_that_message_is_delivered() {
     let mut lab = Lab::at_level(FeatureLevel::Four);
-    lab.record(NotificationCommand::FailedPermanently { number: 1, attempt: 1, error: "401".into() });
+    lab.record(NotificationCommand::FailedPermanently {
+        number: 1,
+        attempt: 1,
+        error: "401".into(),
+    });
     assert!(lab.is_active(ROUTE_FAILED) && lab.is_pending(1));
     lab.record(NotificationCommand::Sent { numbers: vec![2] });
-    assert_eq!((lab.is_active(ROUTE_FAILED), lab.0.next_notification_at()), (true, Some(lab.0.time())));
+    assert_eq!(
+        (lab.is_active(ROUTE_FAILED), lab.0.next_notification_at()),
+        (true, Some(lab.0.time()))
+    );
     lab.record(NotificationCommand::Sent { numbers: vec![1] });
     assert!(!lab.is_active(ROUTE_FAILED));
 }
 
 #[test]
 fn each_publisher_has_its_own_alarm_from_level_four() {
-    let (house, cloud) = ("system/not-published/a.house", "system/not-published/a.cloud");
+    let (house, cloud) = (
+        "system/not-published/a.house",
+        "system/not-published/a.cloud",
+    );
     assert!(!Lab::at_level(FeatureLevel::Three).report(house, true));
     let mut lab = Lab::at_level(FeatureLevel::Four);
     assert!(lab.report(house, true) && lab.report(cloud, true));
-    assert!(!lab.report("system/not-published/a.unknown", true) && !lab.report("system/not-published/b.house", true));
+    assert!(
+        !lab.report("system/not-published/a.unknown", true)
+            && !lab.report("system/not-published/b.house", true)
+    );
     lab.configure(&["cloud"]);
     assert_eq!((lab.is_active(house), lab.is_active(cloud)), (false, true));
 }
@@ -116,12 +206,35 @@ fn each_publisher_has_its_own_alarm_from_level_four() {
 fn raised_is_retried_before_its_cleared_and_never_after_it() {
     let mut lab = Lab::at_level(FeatureLevel::Four);
     let mut site = SiteSpec::clone(lab.0.site());
-    site.routes.values_mut().for_each(|route| route.resolved = true);
-    assert!(lab.apply(Operation::ApplySite { site, expected_version: None }.into_command(RequestOrigin::new("ann", ""))));
+    site.routes
+        .values_mut()
+        .for_each(|route| route.resolved = true);
+    assert!(
+        lab.apply(
+            Operation::ApplySite {
+                site,
+                expected_version: None
+            }
+            .into_command(RequestOrigin::new("ann", ""))
+        )
+    );
     lab.fail(1, 1..=3);
     assert!(lab.report(DISK, false));
-    assert_eq!(lab.0.pending_notifications().filter(|pending| pending.next == lab.0.time()).count(), 2);
+    assert_eq!(
+        lab.0
+            .pending_notifications()
+            .filter(|pending| pending.next == lab.0.time())
+            .count(),
+        2
+    );
     lab.fail(1, 4..=4);
     lab.record(NotificationCommand::Sent { numbers: vec![2] });
-    assert_eq!((lab.is_pending(1), lab.0.given_up_notifications().count(), lab.is_active(ROUTE_FAILED)), (false, 1, false));
+    assert_eq!(
+        (
+            lab.is_pending(1),
+            lab.0.given_up_notifications().count(),
+            lab.is_active(ROUTE_FAILED)
+        ),
+        (false, 1, false)
+    );
 }

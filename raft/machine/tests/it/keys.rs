@@ -1,7 +1,12 @@
-//! Tests that nodes can communicate at every stage of a key change, and that a join code admits exactly one node.
+//! Tests that nodes can communicate at every stage of a key change, and that a join code admits
+//! exactly one node.
 
-use labkeeper_machine::cluster::keys::{INVITE_LIFETIME_MAX, INVITES_MAX, JoinTicket, KeyCommand, KeyStage, KeyState};
-use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Reply, RequestOrigin};
+use labkeeper_machine::cluster::keys::{
+    INVITE_LIFETIME_MAX, INVITES_MAX, JoinTicket, KeyCommand, KeyStage, KeyState,
+};
+use labkeeper_machine::{
+    EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Reply, RequestOrigin,
+};
 use labkeeper_model::{ErrorCode, Name, NodeId, Timestamp};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -24,15 +29,34 @@ impl Site {
     /// Creates a site with the nodes 1 to `nodes`.
     fn with_nodes(nodes: u8) -> Self {
         let mut site = Self(Machine::new(), Timestamp(0));
-        site.apply(LogCommand::InitializeSite { site_id: [7; 16], node: node(1), level: FeatureLevel::NEWEST }).expect("initialized");
+        site.apply(LogCommand::InitializeSite {
+            site_id: [7; 16],
+            node: node(1),
+            level: FeatureLevel::NEWEST,
+        })
+        .expect("initialized");
         for n in 2..=nodes {
-            site.apply(LogCommand::AdmitNode { node: node(n), level: FeatureLevel::NEWEST }).expect("admitted");
+            site.apply(LogCommand::AdmitNode {
+                node: node(n),
+                level: FeatureLevel::NEWEST,
+            })
+            .expect("admitted");
         }
         site
     }
 
     fn apply(&mut self, command: LogCommand) -> Result<Reply, ErrorCode> {
-        self.0.apply(EntryStamp { index: self.0.applied() + 1, time: self.1, term: 1 }, command).reply.map_err(|rejection| rejection.code)
+        self.0
+            .apply(
+                EntryStamp {
+                    index: self.0.applied() + 1,
+                    time: self.1,
+                    term: 1,
+                },
+                command,
+            )
+            .reply
+            .map_err(|rejection| rejection.code)
     }
 
     fn apply_key_command(&mut self, command: KeyCommand) -> Result<Reply, ErrorCode> {
@@ -44,22 +68,39 @@ impl Site {
     }
 
     fn invite(&mut self, code: u8) -> Result<Reply, ErrorCode> {
-        self.apply_key_command(KeyCommand::Invite { code: [code; 32], lifetime: INVITE_LIFETIME_MAX, actor: "ann".into() })
+        self.apply_key_command(KeyCommand::Invite {
+            code: [code; 32],
+            lifetime: INVITE_LIFETIME_MAX,
+            actor: "ann".into(),
+        })
     }
 
     fn admit(&mut self, n: u8, code: u8, key: u8) -> Result<Reply, ErrorCode> {
         self.apply_key_command(KeyCommand::Admit {
             node: node(n),
             level: FeatureLevel::NEWEST,
-            ticket: JoinTicket { code: [code; 32], key: [key; 32] },
+            ticket: JoinTicket {
+                code: [code; 32],
+                key: [key; 32],
+            },
         })
     }
 }
 
-/// Returns whether a node that uses the key state `caller` can connect to a node that uses the key state `callee`.
+/// Returns whether a node that uses the key state `caller` can connect to a node that uses the key
+/// state `callee`.
 fn can_connect(caller: &KeyState, callee: &KeyState) -> bool {
-    let trusts = |one: &KeyState, other: &KeyState| other.authorities.first().is_some_and(|signer| one.authorities.contains(signer));
-    if caller.stage >= KeyStage::Speaking { trusts(caller, callee) && trusts(callee, caller) } else { callee.stage < KeyStage::Secure }
+    let trusts = |one: &KeyState, other: &KeyState| {
+        other
+            .authorities
+            .first()
+            .is_some_and(|signer| one.authorities.contains(signer))
+    };
+    if caller.stage >= KeyStage::Speaking {
+        trusts(caller, callee) && trusts(callee, caller)
+    } else {
+        callee.stage < KeyStage::Secure
+    }
 }
 
 proptest! {
@@ -112,23 +153,63 @@ proptest! {
 fn join_code_admits_one_node_within_an_hour_and_allows_retry() -> Result<(), ErrorCode> {
     let mut site = Site::with_nodes(1);
     assert_eq!(site.invite(1), Err(ErrorCode::NotSecured));
-    site.apply_key_command(KeyCommand::Secure { authority: [1; 32], actor: "ann".into() })?;
+    site.apply_key_command(KeyCommand::Secure {
+        authority: [1; 32],
+        actor: "ann".into(),
+    })?;
     site.invite(1).and(site.invite(2))?;
-    assert_eq!(site.apply(LogCommand::AdmitNode { node: node(2), level: FeatureLevel::NEWEST }), Err(ErrorCode::JoinCodeNeeded));
+    assert_eq!(
+        site.apply(LogCommand::AdmitNode {
+            node: node(2),
+            level: FeatureLevel::NEWEST
+        }),
+        Err(ErrorCode::JoinCodeNeeded)
+    );
     assert_eq!(site.admit(2, 9, 2), Err(ErrorCode::JoinCodeUnknown));
-    let Reply::Node(id) = site.admit(2, 1, 2)? else { return Err(ErrorCode::Internal) };
-    assert_eq!([site.admit(3, 1, 2), site.admit(2, 1, 3)], [const { Err(ErrorCode::JoinCodeUsed) }; 2]);
-    assert_eq!(site.admit(2, 2, 3), Err(ErrorCode::KeysUnusable), "a new code cannot replace an existing node");
-    assert_eq!(site.apply_key_command(KeyCommand::RegisterNodeKey { node: id, key: [3; 32] }), Err(ErrorCode::KeysUnusable));
+    let Reply::Node(id) = site.admit(2, 1, 2)? else {
+        return Err(ErrorCode::Internal);
+    };
+    assert_eq!(
+        [site.admit(3, 1, 2), site.admit(2, 1, 3)],
+        [const { Err(ErrorCode::JoinCodeUsed) }; 2]
+    );
+    assert_eq!(
+        site.admit(2, 2, 3),
+        Err(ErrorCode::KeysUnusable),
+        "a new code cannot replace an existing node"
+    );
+    assert_eq!(
+        site.apply_key_command(KeyCommand::RegisterNodeKey {
+            node: id,
+            key: [3; 32]
+        }),
+        Err(ErrorCode::KeysUnusable)
+    );
 
     site.1 = site.1.saturating_add(INVITE_LIFETIME_MAX);
-    assert_eq!((site.admit(2, 1, 2), site.admit(3, 2, 3)), (Ok(Reply::Node(id)), Err(ErrorCode::JoinCodeLate)));
+    assert_eq!(
+        (site.admit(2, 1, 2), site.admit(3, 2, 3)),
+        (Ok(Reply::Node(id)), Err(ErrorCode::JoinCodeLate))
+    );
     site.remove(id)?;
-    assert_eq!(site.admit(2, 1, 2), Err(ErrorCode::JoinCodeUsed), "a removed node cannot rejoin with its old code");
+    assert_eq!(
+        site.admit(2, 1, 2),
+        Err(ErrorCode::JoinCodeUsed),
+        "a removed node cannot rejoin with its old code"
+    );
 
     (0..=255).try_for_each(|code| site.invite(code).map(drop))?;
     assert_eq!(site.0.keys().invites.len(), INVITES_MAX);
-    site.apply_key_command(KeyCommand::Rekey { authority: [2; 32], actor: "ann".into() })?;
-    assert_eq!((site.admit(3, 255, 3), site.invite(1)), (Err(ErrorCode::JoinCodeUnknown), Err(ErrorCode::KeysChanging)));
+    site.apply_key_command(KeyCommand::Rekey {
+        authority: [2; 32],
+        actor: "ann".into(),
+    })?;
+    assert_eq!(
+        (site.admit(3, 255, 3), site.invite(1)),
+        (
+            Err(ErrorCode::JoinCodeUnknown),
+            Err(ErrorCode::KeysChanging)
+        )
+    );
     Ok(())
 }

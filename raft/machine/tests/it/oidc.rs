@@ -1,11 +1,14 @@
-//! Tests the users of an OpenID Connect provider: their identity, their grants, their limit, and the logins that they approve.
+//! Tests the users of an OpenID Connect provider: their identity, their grants, their limit, and
+//! the logins that they approve.
 
 use labkeeper_machine::access::{
-    AccessCommand, AccessOp, AuthenticatedCaller, Authentication, OIDC_GROUPS_MAX, OIDC_USERS_MAX, OidcAccount, OidcLogin, OidcProvider,
-    digest,
+    AccessCommand, AccessOp, AuthenticatedCaller, Authentication, OIDC_GROUPS_MAX, OIDC_USERS_MAX,
+    OidcAccount, OidcLogin, OidcProvider, digest,
 };
 use labkeeper_machine::cluster::keys::KeyCommand;
-use labkeeper_machine::{EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin};
+use labkeeper_machine::{
+    EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin,
+};
 use labkeeper_model::access::{CredentialId, Grant, Role};
 use labkeeper_model::{ErrorCode, Name, Timestamp};
 use std::sync::Arc;
@@ -19,18 +22,39 @@ fn name(text: &str) -> Name {
 }
 
 fn set_provider(issuer: &str) -> AccessOp {
-    let [issuer, client_id, label, scopes, name_claim, groups_claim] = [issuer, "lab", "id", "openid", "name", "groups"].map(str::to_owned);
+    let [issuer, client_id, label, scopes, name_claim, groups_claim] =
+        [issuer, "lab", "id", "openid", "name", "groups"].map(str::to_owned);
     let (encrypted_secret, token_lifetime_max) = (vec![7; 40], 30 * DAY);
-    let provider = OidcProvider { issuer, client_id, encrypted_secret, label, scopes, name_claim, groups_claim, token_lifetime_max };
-    AccessOp::SetOidcProvider { provider: Some(Arc::new(provider)) }
+    let provider = OidcProvider {
+        issuer,
+        client_id,
+        encrypted_secret,
+        label,
+        scopes,
+        name_claim,
+        groups_claim,
+        token_lifetime_max,
+    };
+    AccessOp::SetOidcProvider {
+        provider: Some(Arc::new(provider)),
+    }
 }
 
 fn set_group(group: &str, roles: &[Role]) -> AccessOp {
-    AccessOp::SetOidcGroup { group: group.into(), grants: roles.iter().map(|role| Grant::from(*role)).collect() }
+    AccessOp::SetOidcGroup {
+        group: group.into(),
+        grants: roles.iter().map(|role| Grant::from(*role)).collect(),
+    }
 }
 
 fn create_token(token: &str, user: &str, lifetime: Duration) -> AccessOp {
-    AccessOp::CreateToken { digest: digest(token), label: name(token), user: Some(name(user)), grants: vec![], lifetime }
+    AccessOp::CreateToken {
+        digest: digest(token),
+        label: name(token),
+        user: Some(name(user)),
+        grants: vec![],
+        lifetime,
+    }
 }
 
 struct Lab {
@@ -41,38 +65,104 @@ struct Lab {
 impl Lab {
     /// Creates a site with the local admin ann, a provider, and a group for each role.
     fn new() -> Self {
-        let mut lab = Self { machine: Machine::new(), now: Timestamp(0) };
+        let mut lab = Self {
+            machine: Machine::new(),
+            now: Timestamp(0),
+        };
         let (grpc, http) = ("a:1".into(), "http://a:2".into());
-        let node = NodeInfo { name: name("a"), instance: [1; 16], grpc, http, reach: vec![], driver_digests: [].into() };
-        lab.apply(LogCommand::InitializeSite { site_id: [1; 16], node, level: FeatureLevel::NEWEST }).expect("a site");
-        lab.apply(LogCommand::Keys(KeyCommand::Secure { authority: [1; 32], actor: String::new() })).expect("keys");
-        let ann = AccessOp::AddUser { name: name("ann"), grants: vec![Role::Admin.into()], password: Some("a hash".into()) };
-        for op in [ann, set_provider(ISSUER)].into_iter().chain(Role::ALL.map(|role| set_group(&format!("{role}s"), &[role]))) {
+        let node = NodeInfo {
+            name: name("a"),
+            instance: [1; 16],
+            grpc,
+            http,
+            reach: vec![],
+            driver_digests: [].into(),
+        };
+        lab.apply(LogCommand::InitializeSite {
+            site_id: [1; 16],
+            node,
+            level: FeatureLevel::NEWEST,
+        })
+        .expect("a site");
+        lab.apply(LogCommand::Keys(KeyCommand::Secure {
+            authority: [1; 32],
+            actor: String::new(),
+        }))
+        .expect("keys");
+        let ann = AccessOp::AddUser {
+            name: name("ann"),
+            grants: vec![Role::Admin.into()],
+            password: Some("a hash".into()),
+        };
+        for op in [ann, set_provider(ISSUER)]
+            .into_iter()
+            .chain(Role::ALL.map(|role| set_group(&format!("{role}s"), &[role])))
+        {
             lab.run("root", op).expect("the setup");
         }
         lab
     }
 
     fn apply(&mut self, command: LogCommand) -> Result<(), ErrorCode> {
-        let at = EntryStamp { index: self.machine.applied() + 1, time: self.now, term: 1 };
-        self.machine.apply(at, command).reply.map(drop).map_err(|rejection| rejection.code)
+        let at = EntryStamp {
+            index: self.machine.applied() + 1,
+            time: self.now,
+            term: 1,
+        };
+        self.machine
+            .apply(at, command)
+            .reply
+            .map(drop)
+            .map_err(|rejection| rejection.code)
     }
 
     fn run(&mut self, token: &str, op: AccessOp) -> Result<(), ErrorCode> {
         let credential = Authentication::Credential(CredentialId::from_digest(&digest(token)));
-        let authentication = if token == "root" { Authentication::Local("root@a".into()) } else { credential };
-        let caller = AuthenticatedCaller { authentication, from: String::new() };
-        self.apply(Operation::Access(op).into_command(RequestOrigin::default()).with_caller(caller))
+        let authentication = if token == "root" {
+            Authentication::Local("root@a".into())
+        } else {
+            credential
+        };
+        let caller = AuthenticatedCaller {
+            authentication,
+            from: String::new(),
+        };
+        self.apply(
+            Operation::Access(op)
+                .into_command(RequestOrigin::default())
+                .with_caller(caller),
+        )
     }
 
-    fn log_in(&mut self, token: &str, subject: &str, user: &str, groups: &[&str]) -> Result<(), ErrorCode> {
-        let account = OidcAccount { subject: subject.into(), groups: groups.iter().map(|group| (*group).to_owned()).collect() };
-        let login = OidcLogin { issuer: ISSUER.into(), account, name: name(user), digest: digest(token), from: String::new() };
-        self.apply(LogCommand::Access(AccessCommand::OidcLogin(Box::new(login))))
+    fn log_in(
+        &mut self,
+        token: &str,
+        subject: &str,
+        user: &str,
+        groups: &[&str],
+    ) -> Result<(), ErrorCode> {
+        let account = OidcAccount {
+            subject: subject.into(),
+            groups: groups.iter().map(|group| (*group).to_owned()).collect(),
+        };
+        let login = OidcLogin {
+            issuer: ISSUER.into(),
+            account,
+            name: name(user),
+            digest: digest(token),
+            from: String::new(),
+        };
+        self.apply(LogCommand::Access(AccessCommand::OidcLogin(Box::new(
+            login,
+        ))))
     }
 
     fn log_in_by_code(&mut self, token: &str, code: &str) -> Result<(), ErrorCode> {
-        self.apply(LogCommand::Access(AccessCommand::ApprovedLogin { code: code.into(), digest: digest(token), from: String::new() }))
+        self.apply(LogCommand::Access(AccessCommand::ApprovedLogin {
+            code: code.into(),
+            digest: digest(token),
+            from: String::new(),
+        }))
     }
 
     fn wait_minutes(&mut self, minutes: u64) {
@@ -81,8 +171,17 @@ impl Lab {
 
     /// Returns the name and the grants of a token, or why it is refused.
     fn who(&self, token: &str) -> String {
-        match self.machine.authenticate(&digest(token), self.now).and_then(|credential| self.machine.identify(&credential, self.now)) {
-            Ok(identity) => identity.grants().iter().fold(identity.name.clone(), |text, grant| format!("{text} {grant}")),
+        match self
+            .machine
+            .authenticate(&digest(token), self.now)
+            .and_then(|credential| self.machine.identify(&credential, self.now))
+        {
+            Ok(identity) => identity
+                .grants()
+                .iter()
+                .fold(identity.name.clone(), |text, grant| {
+                    format!("{text} {grant}")
+                }),
             Err(rejection) => rejection.code.name().to_owned(),
         }
     }
@@ -100,53 +199,142 @@ fn user_is_identified_by_issuer_and_subject_and_never_by_name() {
         assert_eq!(lab.log_in(token, subject, wanted, &["viewers"]), Ok(()));
         assert_eq!(lab.who(token), expected);
     }
-    lab.run("root", set_provider("https://other.test")).expect("another issuer");
-    assert_eq!((lab.who("a").as_str(), lab.machine.oidc_user("https://other.test", "1")), ("token_ended", None));
-    assert_eq!(lab.log_in("e", "1", "ann", &["viewers"]), Err(ErrorCode::OidcLoginRefused));
+    lab.run("root", set_provider("https://other.test"))
+        .expect("another issuer");
+    assert_eq!(
+        (
+            lab.who("a").as_str(),
+            lab.machine.oidc_user("https://other.test", "1")
+        ),
+        ("token_ended", None)
+    );
+    assert_eq!(
+        lab.log_in("e", "1", "ann", &["viewers"]),
+        Err(ErrorCode::OidcLoginRefused)
+    );
 }
 
 #[test]
 fn sessions_and_tokens_follow_the_groups_and_their_grants() {
     let mut lab = Lab::new();
-    lab.log_in("session", "1", "bob", &["viewers", "operators", "choir"]).expect("a login");
-    lab.run("session", create_token("script", "bob", DAY)).expect("a token");
+    lab.log_in("session", "1", "bob", &["viewers", "operators", "choir"])
+        .expect("a login");
+    lab.run("session", create_token("script", "bob", DAY))
+        .expect("a token");
     assert_eq!(lab.who("script"), "bob viewer operator");
-    lab.run("root", set_group("operators", &[])).expect("a removed group");
-    assert_eq!([lab.who("session"), lab.who("script")], ["bob viewer", "bob viewer"]);
-    lab.log_in("again", "1", "bob", &["choir"]).expect("the loss of the groups is stored");
-    assert_eq!([lab.who("again"), lab.who("session"), lab.who("script")], ["bad_token", "bob", "bob"]);
-    lab.log_in("guest", "2", "cy", &["choir"]).expect("nothing to store");
-    assert_eq!((lab.who("guest").as_str(), lab.machine.access().users.len()), ("bad_token", 2));
-    lab.run("root", AccessOp::SetOidcProvider { provider: None }).expect("no provider");
-    assert_eq!((lab.who("script").as_str(), lab.machine.access().oidc_groups.len()), ("token_ended", 0));
+    lab.run("root", set_group("operators", &[]))
+        .expect("a removed group");
+    assert_eq!(
+        [lab.who("session"), lab.who("script")],
+        ["bob viewer", "bob viewer"]
+    );
+    lab.log_in("again", "1", "bob", &["choir"])
+        .expect("the loss of the groups is stored");
+    assert_eq!(
+        [lab.who("again"), lab.who("session"), lab.who("script")],
+        ["bad_token", "bob", "bob"]
+    );
+    lab.log_in("guest", "2", "cy", &["choir"])
+        .expect("nothing to store");
+    assert_eq!(
+        (lab.who("guest").as_str(), lab.machine.access().users.len()),
+        ("bad_token", 2)
+    );
+    lab.run("root", AccessOp::SetOidcProvider { provider: None })
+        .expect("no provider");
+    assert_eq!(
+        (
+            lab.who("script").as_str(),
+            lab.machine.access().oidc_groups.len()
+        ),
+        ("token_ended", 0)
+    );
 }
 
 #[test]
 fn only_admins_change_the_settings_and_a_local_admin_stays() {
     let mut lab = Lab::new();
-    lab.log_in("engineer", "1", "bob", &["engineers"]).expect("a login");
-    lab.log_in("admin", "2", "cy", &["admins"]).expect("a login");
+    lab.log_in("engineer", "1", "bob", &["engineers"])
+        .expect("a login");
+    lab.log_in("admin", "2", "cy", &["admins"])
+        .expect("a login");
     for op in [set_group("engineers", &[Role::Admin]), set_provider(ISSUER)] {
-        assert_eq!([lab.run("engineer", op.clone()), lab.run("admin", op)], [Err(ErrorCode::Forbidden), Ok(())]);
-        lab.run("root", set_group("engineers", &[Role::Engineer])).expect("the first grant");
+        assert_eq!(
+            [lab.run("engineer", op.clone()), lab.run("admin", op)],
+            [Err(ErrorCode::Forbidden), Ok(())]
+        );
+        lab.run("root", set_group("engineers", &[Role::Engineer]))
+            .expect("the first grant");
     }
-    assert_eq!(lab.run("admin", AccessOp::RemoveUser { name: name("ann") }), Err(ErrorCode::LastAdmin));
-    let results: Vec<_> = (4..=OIDC_GROUPS_MAX).map(|number| lab.run("admin", set_group(&number.to_string(), &[Role::Viewer]))).collect();
-    assert_eq!(results[results.len() - 2..], [Ok(()), Err(ErrorCode::TooLarge)]);
+    assert_eq!(
+        lab.run("admin", AccessOp::RemoveUser { name: name("ann") }),
+        Err(ErrorCode::LastAdmin)
+    );
+    let results: Vec<_> = (4..=OIDC_GROUPS_MAX)
+        .map(|number| lab.run("admin", set_group(&number.to_string(), &[Role::Viewer])))
+        .collect();
+    assert_eq!(
+        results[results.len() - 2..],
+        [Ok(()), Err(ErrorCode::TooLarge)]
+    );
 }
 
 #[test]
 fn user_gets_nothing_that_outlasts_the_account() {
     let mut lab = Lab::new();
-    lab.log_in("session", "1", "bob", &["operators"]).expect("a login");
-    assert_eq!(lab.run("session", AccessOp::SetPassword { name: name("bob"), password: "a hash".into() }), Err(ErrorCode::BadRequest));
-    assert_eq!(lab.run("root", AccessOp::SetGrants { name: name("bob"), grants: vec![Role::Admin.into()] }), Err(ErrorCode::BadRequest));
-    assert_eq!(lab.run("session", create_token("long", "bob", 31 * DAY)), Err(ErrorCode::BadTokenTime));
-    assert_eq!(lab.run("session", create_token("short", "bob", 30 * DAY)), Ok(()));
-    assert_eq!(lab.run("short", create_token("next", "bob", DAY)), Err(ErrorCode::Forbidden));
-    assert_eq!(lab.run("root", create_token("local", "ann", 300 * DAY)), Ok(()));
-    lab.run("root", AccessOp::SetDisabled { name: name("bob"), disabled: true }).expect("a disabled user");
-    assert_eq!((lab.log_in("again", "1", "other", &["admins"]), lab.who("short").as_str()), (Err(ErrorCode::Forbidden), "token_ended"));
+    lab.log_in("session", "1", "bob", &["operators"])
+        .expect("a login");
+    assert_eq!(
+        lab.run(
+            "session",
+            AccessOp::SetPassword {
+                name: name("bob"),
+                password: "a hash".into()
+            }
+        ),
+        Err(ErrorCode::BadRequest)
+    );
+    assert_eq!(
+        lab.run(
+            "root",
+            AccessOp::SetGrants {
+                name: name("bob"),
+                grants: vec![Role::Admin.into()]
+            }
+        ),
+        Err(ErrorCode::BadRequest)
+    );
+    assert_eq!(
+        lab.run("session", create_token("long", "bob", 31 * DAY)),
+        Err(ErrorCode::BadTokenTime)
+    );
+    assert_eq!(
+        lab.run("session", create_token("short", "bob", 30 * DAY)),
+        Ok(())
+    );
+    assert_eq!(
+        lab.run("short", create_token("next", "bob", DAY)),
+        Err(ErrorCode::Forbidden)
+    );
+    assert_eq!(
+        lab.run("root", create_token("local", "ann", 300 * DAY)),
+        Ok(())
+    );
+    lab.run(
+        "root",
+        AccessOp::SetDisabled {
+            name: name("bob"),
+            disabled: true,
+        },
+    )
+    .expect("a disabled user");
+    assert_eq!(
+        (
+            lab.log_in("again", "1", "other", &["admins"]),
+            lab.who("short").as_str()
+        ),
+        (Err(ErrorCode::Forbidden), "token_ended")
+    );
 }
 
 #[test]
@@ -154,31 +342,81 @@ fn new_user_replaces_the_longest_absent_one_without_a_credential() {
     let mut lab = Lab::new();
     for number in 1..OIDC_USERS_MAX {
         let user = format!("u{number}");
-        lab.log_in(&user, &user, &user, &["viewers"]).expect("a login");
+        lab.log_in(&user, &user, &user, &["viewers"])
+            .expect("a login");
     }
-    assert_eq!(lab.log_in("new", "new", "new", &["viewers"]), Err(ErrorCode::TooLarge), "all users have a session");
-    lab.run("root", AccessOp::AddUser { name: name("local"), grants: vec![], password: None }).expect("room for a local user");
-    lab.run("root", AccessOp::SetDisabled { name: name("u1"), disabled: true }).expect("a disabled user");
-    lab.run("u2", create_token("script", "u2", DAY)).expect("a token");
-    lab.log_in("again", "u3", "u3", &["viewers"]).expect("a known user needs no room");
+    assert_eq!(
+        lab.log_in("new", "new", "new", &["viewers"]),
+        Err(ErrorCode::TooLarge),
+        "all users have a session"
+    );
+    lab.run(
+        "root",
+        AccessOp::AddUser {
+            name: name("local"),
+            grants: vec![],
+            password: None,
+        },
+    )
+    .expect("room for a local user");
+    lab.run(
+        "root",
+        AccessOp::SetDisabled {
+            name: name("u1"),
+            disabled: true,
+        },
+    )
+    .expect("a disabled user");
+    lab.run("u2", create_token("script", "u2", DAY))
+        .expect("a token");
+    lab.log_in("again", "u3", "u3", &["viewers"])
+        .expect("a known user needs no room");
     lab.wait_minutes(60);
     assert_eq!(lab.log_in("new", "new", "new", &["viewers"]), Ok(()));
-    assert_eq!(["u1", "u2", "u3", "u4", "u5"].map(|user| lab.machine.access().users.contains_key(user)), [true, true, true, false, true]);
+    assert_eq!(
+        ["u1", "u2", "u3", "u4", "u5"].map(|user| lab.machine.access().users.contains_key(user)),
+        [true, true, true, false, true]
+    );
 }
 
 #[test]
 fn approval_works_once_and_only_soon_after_the_login() {
     let approve = |code: &str| AccessOp::ApproveLogin { code: code.into() };
     let mut lab = Lab::new();
-    lab.log_in("browser", "1", "bob", &["operators"]).expect("a login");
-    lab.run("browser", create_token("script", "bob", DAY)).expect("a token");
-    assert_eq!([lab.run("script", approve("A")), lab.log_in_by_code("cli", "A")], [Err(ErrorCode::OidcLoginRefused); 2]);
+    lab.log_in("browser", "1", "bob", &["operators"])
+        .expect("a login");
+    lab.run("browser", create_token("script", "bob", DAY))
+        .expect("a token");
+    assert_eq!(
+        [
+            lab.run("script", approve("A")),
+            lab.log_in_by_code("cli", "A")
+        ],
+        [Err(ErrorCode::OidcLoginRefused); 2]
+    );
     lab.wait_minutes(4);
     lab.run("browser", approve("A")).expect("an approval");
-    let logins = [lab.log_in_by_code("cli", "A"), lab.log_in_by_code("cli", "A"), lab.log_in_by_code("other", "A")];
-    assert_eq!((logins, lab.who("cli").as_str()), ([Ok(()), Ok(()), Err(ErrorCode::OidcLoginRefused)], "bob operator"));
+    let logins = [
+        lab.log_in_by_code("cli", "A"),
+        lab.log_in_by_code("cli", "A"),
+        lab.log_in_by_code("other", "A"),
+    ];
+    assert_eq!(
+        (logins, lab.who("cli").as_str()),
+        (
+            [Ok(()), Ok(()), Err(ErrorCode::OidcLoginRefused)],
+            "bob operator"
+        )
+    );
     lab.run("browser", approve("B")).expect("an approval");
     lab.wait_minutes(2);
-    assert_eq!(lab.log_in_by_code("late", "B"), Err(ErrorCode::OidcLoginRefused));
-    assert_eq!(lab.run("cli", approve("C")), Err(ErrorCode::OidcLoginRefused), "the program's session is as old as the browser's");
+    assert_eq!(
+        lab.log_in_by_code("late", "B"),
+        Err(ErrorCode::OidcLoginRefused)
+    );
+    assert_eq!(
+        lab.run("cli", approve("C")),
+        Err(ErrorCode::OidcLoginRefused),
+        "the program's session is as old as the browser's"
+    );
 }

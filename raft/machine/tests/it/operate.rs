@@ -1,14 +1,24 @@
-//! Tests actions in the replicated state: acceptance, refusal, and expiry of actions that were never dispatched. Also tests the alarm for
-//! stalled ramps and the audit of outcomes.
+//! Tests actions in the replicated state: acceptance, refusal, and expiry of actions that were
+//! never dispatched. Also tests the alarm for stalled ramps and the audit of outcomes.
 
-#![expect(clippy::panic, reason = "a test that cannot continue panics with the unexpected reply")]
+#![expect(
+    clippy::panic,
+    reason = "a test that cannot continue panics with the unexpected reply"
+)]
 
 use labkeeper_machine::{
-    ACTIONS_MAX, ActionRequest, CommandKind, CommandReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, OperateCommand,
-    Operation, RampOp, RampProgress, Rejection, Reply, RequestOrigin, SetpointRequest, TagCommand,
+    ACTIONS_MAX, ActionRequest, CommandKind, CommandReport, EntryStamp, FeatureLevel, LogCommand,
+    Machine, NodeInfo, OperateCommand, Operation, RampOp, RampProgress, Rejection, Reply,
+    RequestOrigin, SetpointRequest, TagCommand,
 };
-use labkeeper_model::site::{Access, ActionSpec, DeviceSpec, Register, SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType, Verify};
-use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, SessionId, TagPath, Timestamp, Value};
+use labkeeper_model::site::{
+    Access, ActionSpec, DeviceSpec, Register, SegmentSpec, SiteSpec, Table, TagSpec, Takeover,
+    ValueType, Verify,
+};
+use labkeeper_model::{
+    AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, SessionId, TagPath,
+    Timestamp, Value,
+};
 use std::sync::Arc;
 
 struct Lab {
@@ -27,20 +37,41 @@ fn path(tag: &str) -> TagPath {
 
 fn site() -> SiteSpec {
     let tag = |address, action| TagSpec {
-        source: Register { table: Table::Coil, address }.into(),
+        source: Register {
+            table: Table::Coil,
+            address,
+        }
+        .into(),
         value_type: ValueType::Bool,
         access: Access::ReadWrite,
         action,
         ..TagSpec::default()
     };
-    let tags = [(name("start"), tag(0, Some(ActionSpec::default()))), (name("valve"), tag(1, None))].into();
-    let plc = DeviceSpec { segment: name("hall"), address: "127.0.0.1:502".into(), tags, ..DeviceSpec::default() };
-    SiteSpec { segments: [(name("hall"), SegmentSpec::default())].into(), devices: [(name("plc-1"), plc)].into(), ..SiteSpec::default() }
+    let tags = [
+        (name("start"), tag(0, Some(ActionSpec::default()))),
+        (name("valve"), tag(1, None)),
+    ]
+    .into();
+    let plc = DeviceSpec {
+        segment: name("hall"),
+        address: "127.0.0.1:502".into(),
+        tags,
+        ..DeviceSpec::default()
+    };
+    SiteSpec {
+        segments: [(name("hall"), SegmentSpec::default())].into(),
+        devices: [(name("plc-1"), plc)].into(),
+        ..SiteSpec::default()
+    }
 }
 
 impl Lab {
     fn new() -> Self {
-        let mut lab = Self { machine: Machine::new(), index: 0, now: Timestamp::from_millis(1_000_000) };
+        let mut lab = Self {
+            machine: Machine::new(),
+            index: 0,
+            now: Timestamp::from_millis(1_000_000),
+        };
         let node = NodeInfo {
             name: name("a"),
             instance: [1; 16],
@@ -49,24 +80,51 @@ impl Lab {
             reach: vec!["*".into()],
             driver_digests: [].into(),
         };
-        lab.apply(LogCommand::InitializeSite { level: FeatureLevel::One, site_id: [1; 16], node }).expect("initialized");
+        lab.apply(LogCommand::InitializeSite {
+            level: FeatureLevel::One,
+            site_id: [1; 16],
+            node,
+        })
+        .expect("initialized");
         lab.apply_site(site());
         lab
     }
 
     fn apply(&mut self, command: LogCommand) -> Result<Reply, Rejection> {
         self.index += 1;
-        let reply = self.machine.apply(EntryStamp { index: self.index, time: self.now, term: 1 }, command).reply;
+        let reply = self
+            .machine
+            .apply(
+                EntryStamp {
+                    index: self.index,
+                    time: self.now,
+                    term: 1,
+                },
+                command,
+            )
+            .reply;
         assert_eq!(self.machine.violations(), []);
         reply
     }
 
     fn apply_site(&mut self, site: SiteSpec) {
-        self.apply(Operation::ApplySite { site, expected_version: None }.into_command(RequestOrigin::new("ann", ""))).expect("applied");
+        self.apply(
+            Operation::ApplySite {
+                site,
+                expected_version: None,
+            }
+            .into_command(RequestOrigin::new("ann", "")),
+        )
+        .expect("applied");
     }
 
     fn open_session(&mut self) {
-        self.apply(LogCommand::OpenSession { node: NodeId(1), after: SessionId(0), terms: LeaseTerms::default() }).expect("opened");
+        self.apply(LogCommand::OpenSession {
+            node: NodeId(1),
+            after: SessionId(0),
+            terms: LeaseTerms::default(),
+        })
+        .expect("opened");
     }
 
     fn run(&mut self, id: u8, tag: &str) -> Result<Arc<TagCommand>, ErrorCode> {
@@ -84,7 +142,12 @@ impl Lab {
     }
 
     fn cancel(&mut self, id: u8) -> Result<Arc<TagCommand>, ErrorCode> {
-        self.command(Operation::Cancel { id: CommandId([id; 16]) }.into_command(RequestOrigin::new("bob", "")))
+        self.command(
+            Operation::Cancel {
+                id: CommandId([id; 16]),
+            }
+            .into_command(RequestOrigin::new("bob", "")),
+        )
     }
 
     fn command(&mut self, command: LogCommand) -> Result<Arc<TagCommand>, ErrorCode> {
@@ -107,13 +170,20 @@ impl Lab {
             output: String::new(),
             assignments: vec![],
         };
-        let reply = self.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] });
-        let Ok(Reply::Reported { refused }) = reply else { panic!("{reply:?}") };
+        let reply = self.apply(LogCommand::ReportCommands {
+            node: NodeId(1),
+            reports: vec![report],
+        });
+        let Ok(Reply::Reported { refused }) = reply else {
+            panic!("{reply:?}")
+        };
         refused
     }
 
     fn record(&self, id: u8) -> &TagCommand {
-        self.machine.command(&CommandId([id; 16])).expect("the command is stored")
+        self.machine
+            .command(&CommandId([id; 16]))
+            .expect("the command is stored")
     }
 }
 
@@ -128,36 +198,75 @@ fn action_is_accepted_once_and_stores_the_reported_counter() {
     let record = lab.run(1, "start").expect("accepted");
     assert_eq!(
         (record.kind, record.state(), record.accepted.clone()),
-        (CommandKind::Action, CommandState::Committed, Some(Value::Bool(true)))
+        (
+            CommandKind::Action,
+            CommandState::Committed,
+            Some(Value::Bool(true))
+        )
     );
-    assert_eq!(lab.run(1, "start").expect("the same command"), record, "a repeated id does not create a second action");
+    assert_eq!(
+        lab.run(1, "start").expect("the same command"),
+        record,
+        "a repeated id does not create a second action"
+    );
     assert_eq!(lab.run(1, "valve"), Err(ErrorCode::CommandIdReused));
-    assert!(lab.machine.setpoint(&path("start")).is_none(), "an action does not create a setpoint");
+    assert!(
+        lab.machine.setpoint(&path("start")).is_none(),
+        "an action does not create a setpoint"
+    );
 
-    assert_eq!(lab.report(1, CommandState::Dispatched, Some(Value::U64(41))), 0);
+    assert_eq!(
+        lab.report(1, CommandState::Dispatched, Some(Value::U64(41))),
+        0
+    );
     let dispatched = lab.record(1);
     assert_eq!(
         (dispatched.probe_before.clone(), dispatched.dispatched_epoch),
-        (Some(Value::U64(41)), Some(lab.machine.ownership("hall").epoch))
+        (
+            Some(Value::U64(41)),
+            Some(lab.machine.ownership("hall").epoch)
+        )
     );
     assert_eq!(lab.machine.outstanding("hall").count(), 1);
     assert_eq!(lab.cancel(1), Err(ErrorCode::NotCancellable));
     lab.report(1, CommandState::Written, None);
-    assert_eq!((lab.record(1).state(), lab.machine.outstanding("hall").count()), (CommandState::Written, 0));
-    assert_eq!(lab.report(1, CommandState::Failed, None), 1, "the action has already ended");
+    assert_eq!(
+        (
+            lab.record(1).state(),
+            lab.machine.outstanding("hall").count()
+        ),
+        (CommandState::Written, 0)
+    );
+    assert_eq!(
+        lab.report(1, CommandState::Failed, None),
+        1,
+        "the action has already ended"
+    );
 }
 
 #[test]
 fn action_that_needs_a_value_is_rejected_without_one() {
     let (mut lab, mut site) = (Lab::new(), site());
     lab.raise_level(FeatureLevel::Four);
-    for (_, tag) in site.devices.get_mut("plc-1").expect("the device").tags.iter_mut() {
-        tag.action = Some(ActionSpec { needs_value: true, ..ActionSpec::default() });
+    for (_, tag) in site
+        .devices
+        .get_mut("plc-1")
+        .expect("the device")
+        .tags
+        .iter_mut()
+    {
+        tag.action = Some(ActionSpec {
+            needs_value: true,
+            ..ActionSpec::default()
+        });
     }
     lab.apply_site(site);
     lab.open_session();
     let rejected = lab.run(1, "start").expect("a command");
-    assert_eq!(rejected.error.as_ref().map(|(code, _)| *code), Some(ErrorCode::BadRequest));
+    assert_eq!(
+        rejected.error.as_ref().map(|(code, _)| *code),
+        Some(ErrorCode::BadRequest)
+    );
     let (value, deadline) = (Some(Value::Bool(false)), rejected.deadline);
     let request = ActionRequest {
         id: CommandId([2; 16]),
@@ -167,16 +276,23 @@ fn action_that_needs_a_value_is_rejected_without_one() {
         arguments: String::new(),
         sender: labkeeper_machine::ActionSender::Client,
     };
-    let accepted = lab.command(Operation::Action(request).into_command(RequestOrigin::new("ann", ""))).expect("a command");
+    let accepted = lab
+        .command(Operation::Action(request).into_command(RequestOrigin::new("ann", "")))
+        .expect("a command");
     assert_eq!(accepted.accepted, Some(Value::Bool(false)));
 }
 
-/// Returns a lab whose action `start` belongs to a Python driver, and has a timeout and a parameter.
+/// Returns a lab whose action `start` belongs to a Python driver, and has a timeout and a
+/// parameter.
 fn lab_with_method() -> Lab {
     use labkeeper_model::site::{DriverKind, PythonLink, PythonOptions, Source};
     let mut lab = Lab::new();
     lab.raise_level(FeatureLevel::Three);
-    let action = ActionSpec { timeout: Some(std::time::Duration::from_secs(60)), parameters: vec!["n".into()], ..ActionSpec::default() };
+    let action = ActionSpec {
+        timeout: Some(std::time::Duration::from_secs(60)),
+        parameters: vec!["n".into()],
+        ..ActionSpec::default()
+    };
     let method = |action| TagSpec {
         source: Source::Method { is_pushed: false },
         value_type: ValueType::Bool,
@@ -195,16 +311,36 @@ fn lab_with_method() -> Lab {
     let mut site = site();
     let device = site.devices.get_mut("plc-1").expect("the device");
     (device.driver, device.python) = (DriverKind::Python, Some(python));
-    device.tags = [(name("start"), method(action)), (name("plain"), method(ActionSpec::default()))].into();
+    device.tags = [
+        (name("start"), method(action)),
+        (name("plain"), method(ActionSpec::default())),
+    ]
+    .into();
     lab.apply_site(site);
     let (grpc, http, reach) = ("host:1".into(), "http://host:2".into(), vec!["*".into()]);
-    let node = NodeInfo { name: name("a"), instance: [1; 16], grpc, http, reach, driver_digests: [digest].into() };
-    lab.apply(LogCommand::UpdateNode { id: NodeId(1), node }).expect("the code is installed");
+    let node = NodeInfo {
+        name: name("a"),
+        instance: [1; 16],
+        grpc,
+        http,
+        reach,
+        driver_digests: [digest].into(),
+    };
+    lab.apply(LogCommand::UpdateNode {
+        id: NodeId(1),
+        node,
+    })
+    .expect("the code is installed");
     lab.open_session();
     lab
 }
 
-fn run_with(lab: &mut Lab, id: u8, tag: &str, arguments: &str) -> Result<Arc<TagCommand>, ErrorCode> {
+fn run_with(
+    lab: &mut Lab,
+    id: u8,
+    tag: &str,
+    arguments: &str,
+) -> Result<Arc<TagCommand>, ErrorCode> {
     let deadline = lab.now.saturating_add(std::time::Duration::from_secs(10));
     let request = ActionRequest {
         id: CommandId([id; 16]),
@@ -219,26 +355,64 @@ fn run_with(lab: &mut Lab, id: u8, tag: &str, arguments: &str) -> Result<Arc<Tag
 
 fn report_output(lab: &mut Lab, id: u8, state: CommandState, output: &str) {
     let (id, epoch) = (CommandId([id; 16]), lab.machine.ownership("hall").epoch);
-    let report =
-        CommandReport { id, epoch, state, time: lab.now, error: None, probe_before: None, output: output.to_owned(), assignments: vec![] };
-    lab.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] }).expect("reported");
+    let report = CommandReport {
+        id,
+        epoch,
+        state,
+        time: lab.now,
+        error: None,
+        probe_before: None,
+        output: output.to_owned(),
+        assignments: vec![],
+    };
+    lab.apply(LogCommand::ReportCommands {
+        node: NodeId(1),
+        reports: vec![report],
+    })
+    .expect("reported");
 }
 
 #[test]
 fn action_stores_its_arguments_progress_and_result() {
     let mut lab = lab_with_method();
-    assert_eq!(run_with(&mut lab, 1, "start", r#"{"n":1}"#).expect("accepted").state(), CommandState::Committed);
-    assert_eq!(run_with(&mut lab, 1, "start", r#"{"n":2}"#), Err(ErrorCode::CommandIdReused));
-    assert_eq!(error_code(&run_with(&mut lab, 2, "plain", r#"{"n":1}"#).expect("stored")), Some(ErrorCode::BadRequest));
+    assert_eq!(
+        run_with(&mut lab, 1, "start", r#"{"n":1}"#)
+            .expect("accepted")
+            .state(),
+        CommandState::Committed
+    );
+    assert_eq!(
+        run_with(&mut lab, 1, "start", r#"{"n":2}"#),
+        Err(ErrorCode::CommandIdReused)
+    );
+    assert_eq!(
+        error_code(&run_with(&mut lab, 2, "plain", r#"{"n":1}"#).expect("stored")),
+        Some(ErrorCode::BadRequest)
+    );
     let too_long = "1".repeat(labkeeper_machine::ACTION_JSON_BYTES_MAX + 1);
-    assert_eq!(run_with(&mut lab, 3, "start", &too_long), Err(ErrorCode::BadRequest));
+    assert_eq!(
+        run_with(&mut lab, 3, "start", &too_long),
+        Err(ErrorCode::BadRequest)
+    );
 
     assert_eq!(lab.report(1, CommandState::Dispatched, None), 0);
     report_output(&mut lab, 1, CommandState::Dispatched, "half");
-    assert_eq!((lab.record(1).call.progress.as_str(), lab.record(1).steps.len()), ("half", 2));
+    assert_eq!(
+        (
+            lab.record(1).call.progress.as_str(),
+            lab.record(1).steps.len()
+        ),
+        ("half", 2)
+    );
     report_output(&mut lab, 1, CommandState::Written, "[4]");
     report_output(&mut lab, 1, CommandState::Written, "[5]");
-    assert_eq!(run_with(&mut lab, 1, "start", r#"{"n":1}"#).expect("the same command").call.result, "[4]");
+    assert_eq!(
+        run_with(&mut lab, 1, "start", r#"{"n":1}"#)
+            .expect("the same command")
+            .call
+            .result,
+        "[4]"
+    );
 }
 
 #[test]
@@ -246,13 +420,30 @@ fn running_action_is_cancelled_only_by_its_owner_after_a_stop_request() {
     let mut lab = lab_with_method();
     lab.run(1, "start").expect("accepted");
     lab.run(2, "plain").expect("accepted");
-    assert_eq!([1, 2].map(|id| lab.report(id, CommandState::Dispatched, None)), [0, 0]);
-    assert_eq!(lab.cancel(2), Err(ErrorCode::NotCancellable), "an action without a timeout has no steps");
-    assert_eq!(lab.report(1, CommandState::Cancelled, None), 1, "no stop was requested");
+    assert_eq!(
+        [1, 2].map(|id| lab.report(id, CommandState::Dispatched, None)),
+        [0, 0]
+    );
+    assert_eq!(
+        lab.cancel(2),
+        Err(ErrorCode::NotCancellable),
+        "an action without a timeout has no steps"
+    );
+    assert_eq!(
+        lab.report(1, CommandState::Cancelled, None),
+        1,
+        "no stop was requested"
+    );
     let asked = lab.cancel(1).expect("asked to stop");
-    assert_eq!((asked.state(), asked.call.stop_requested_by.as_deref()), (CommandState::Dispatched, Some("bob")));
+    assert_eq!(
+        (asked.state(), asked.call.stop_requested_by.as_deref()),
+        (CommandState::Dispatched, Some("bob"))
+    );
     assert_eq!(lab.report(1, CommandState::Cancelled, None), 0);
-    assert_eq!((lab.record(1).state(), error_code(lab.record(1))), (CommandState::Cancelled, Some(ErrorCode::Cancelled)));
+    assert_eq!(
+        (lab.record(1).state(), error_code(lab.record(1))),
+        (CommandState::Cancelled, Some(ErrorCode::Cancelled))
+    );
 }
 
 #[test]
@@ -263,18 +454,40 @@ fn actions_are_not_conflated_and_their_queue_is_bounded() {
     for id in 1..=limit {
         assert_eq!(error_code(&lab.run(id, "start").expect("accepted")), None);
     }
-    assert_eq!(lab.machine.outstanding("hall").count(), ACTIONS_MAX, "no action replaced another");
+    assert_eq!(
+        lab.machine.outstanding("hall").count(),
+        ACTIONS_MAX,
+        "no action replaced another"
+    );
     let busy = lab.run(limit + 1, "start").expect("a command record");
-    assert_eq!((busy.state(), error_code(&busy)), (CommandState::Rejected, Some(ErrorCode::TooManyActions)));
-    assert_eq!(lab.cancel(1).expect("the action is not dispatched yet").state(), CommandState::Cancelled);
-    assert_eq!(lab.cancel(1).expect("cancelling is idempotent").state(), CommandState::Cancelled);
-    assert_eq!(error_code(&lab.run(limit + 2, "start").expect("accepted")), None, "the queue has a free slot again");
+    assert_eq!(
+        (busy.state(), error_code(&busy)),
+        (CommandState::Rejected, Some(ErrorCode::TooManyActions))
+    );
+    assert_eq!(
+        lab.cancel(1)
+            .expect("the action is not dispatched yet")
+            .state(),
+        CommandState::Cancelled
+    );
+    assert_eq!(
+        lab.cancel(1).expect("cancelling is idempotent").state(),
+        CommandState::Cancelled
+    );
+    assert_eq!(
+        error_code(&lab.run(limit + 2, "start").expect("accepted")),
+        None,
+        "the queue has a free slot again"
+    );
 }
 
 #[test]
 fn action_on_setpoint_tag_and_setpoint_on_action_tag_are_refused() {
     let mut lab = Lab::new();
-    assert_eq!(error_code(&lab.run(1, "valve").expect("a command record")), Some(ErrorCode::TagIsNoAction));
+    assert_eq!(
+        error_code(&lab.run(1, "valve").expect("a command record")),
+        Some(ErrorCode::TagIsNoAction)
+    );
     let request = Operation::Setpoint(SetpointRequest {
         id: CommandId([2; 16]),
         tag: path("start"),
@@ -284,7 +497,10 @@ fn action_on_setpoint_tag_and_setpoint_on_action_tag_are_refused() {
         ramp_per_s: None,
     })
     .into_command(RequestOrigin::new("ann", ""));
-    assert_eq!(error_code(&lab.command(request).expect("a command record")), Some(ErrorCode::TagIsAction));
+    assert_eq!(
+        error_code(&lab.command(request).expect("a command record")),
+        Some(ErrorCode::TagIsAction)
+    );
     assert_eq!(lab.cancel(9), Err(ErrorCode::UnknownCommand));
 }
 
@@ -297,7 +513,11 @@ fn undispatched_action_expires_but_dispatched_action_does_not() {
     }
     lab.report(1, CommandState::Dispatched, None);
     let session = lab.machine.session(NodeId(1)).expect("open").id;
-    lab.apply(LogCommand::EndSession { node: NodeId(1), session }).expect("ended");
+    lab.apply(LogCommand::EndSession {
+        node: NodeId(1),
+        session,
+    })
+    .expect("ended");
     lab.now = lab.now.saturating_add(std::time::Duration::from_secs(11));
     lab.apply(LogCommand::ExpireCommands).expect("done");
     assert_eq!(
@@ -305,10 +525,19 @@ fn undispatched_action_expires_but_dispatched_action_does_not() {
         CommandState::Expired,
         "it had an owner, but an action is never sent before its dispatch is committed"
     );
-    assert_eq!(lab.record(1).state(), CommandState::Dispatched, "the next owner determines the outcome");
+    assert_eq!(
+        lab.record(1).state(),
+        CommandState::Dispatched,
+        "the next owner determines the outcome"
+    );
 
     let mut site_without_tag = site();
-    site_without_tag.devices.get_mut("plc-1").expect("the device").tags.remove("start");
+    site_without_tag
+        .devices
+        .get_mut("plc-1")
+        .expect("the device")
+        .tags
+        .remove("start");
     lab.apply_site(site_without_tag);
     assert_eq!(lab.record(1).state(), CommandState::Unknown);
 }
@@ -317,9 +546,18 @@ fn undispatched_action_expires_but_dispatched_action_does_not() {
 fn written_action_is_outstanding_while_its_tag_has_verify() {
     let mut lab = Lab::new();
     let mut verified = site();
-    let start = verified.devices.get_mut("plc-1").and_then(|plc| plc.tags.get_mut("start")).expect("the tag is configured");
+    let start = verified
+        .devices
+        .get_mut("plc-1")
+        .and_then(|plc| plc.tags.get_mut("start"))
+        .expect("the tag is configured");
     start.action = None;
-    start.verify = Some(Verify { readback: name("valve"), tolerance: 0.0, relative: 0.0, timeout: std::time::Duration::from_secs(2) });
+    start.verify = Some(Verify {
+        readback: name("valve"),
+        tolerance: 0.0,
+        relative: 0.0,
+        timeout: std::time::Duration::from_secs(2),
+    });
     lab.open_session();
     lab.run(1, "start").expect("accepted");
     lab.report(1, CommandState::Written, None);
@@ -331,24 +569,44 @@ fn written_action_is_outstanding_while_its_tag_has_verify() {
 
 impl Lab {
     fn raise_level(&mut self, level: FeatureLevel) {
-        self.apply(Operation::RaiseFeatureLevel { level, members: [NodeId(1)].into() }.into_command(RequestOrigin::new("ann", "")))
-            .expect("raised");
+        self.apply(
+            Operation::RaiseFeatureLevel {
+                level,
+                members: [NodeId(1)].into(),
+            }
+            .into_command(RequestOrigin::new("ann", "")),
+        )
+        .expect("raised");
     }
 
     fn submit(&mut self, id: u8, tag: &str, value: Value) {
         let deadline = self.now.saturating_add(std::time::Duration::from_secs(10));
-        let request =
-            SetpointRequest { id: CommandId([id; 16]), tag: path(tag), value, expected_revision: None, deadline, ramp_per_s: None };
-        self.command(Operation::Setpoint(request).into_command(RequestOrigin::new("ann", "pump down"))).expect("accepted");
+        let request = SetpointRequest {
+            id: CommandId([id; 16]),
+            tag: path(tag),
+            value,
+            expected_revision: None,
+            deadline,
+            ramp_per_s: None,
+        };
+        self.command(
+            Operation::Setpoint(request).into_command(RequestOrigin::new("ann", "pump down")),
+        )
+        .expect("accepted");
     }
 
-    /// Creates a site with a ramp to 100 A. The owner restarted during the ramp, so the tag has a write hold.
+    /// Creates a site with a ramp to 100 A. The owner restarted during the ramp, so the tag has a
+    /// write hold.
     fn with_held_ramp(level: FeatureLevel) -> Self {
         let mut lab = Self::new();
         lab.raise_level(level);
         let mut site = site();
         let current = TagSpec {
-            source: Register { table: Table::Holding, address: 0 }.into(),
+            source: Register {
+                table: Table::Holding,
+                address: 0,
+            }
+            .into(),
             value_type: ValueType::F32,
             access: Access::ReadWrite,
             unit: "A".into(),
@@ -356,7 +614,11 @@ impl Lab {
             ramp_per_s: Some(0.5),
             ..TagSpec::default()
         };
-        site.devices.get_mut("plc-1").expect("the device").tags.insert(name("current"), current);
+        site.devices
+            .get_mut("plc-1")
+            .expect("the device")
+            .tags
+            .insert(name("current"), current);
         lab.apply_site(site);
         lab.open_session();
         lab.submit(1, "current", Value::F64(100.0));
@@ -365,19 +627,37 @@ impl Lab {
         let segment = "hall".to_owned();
         let tag = path("current");
         let command = CommandId([1; 16]);
-        lab.apply(LogCommand::Operate(OperateCommand::ReportRamp { node: NodeId(1), segment, epoch, tag, command, progress }))
-            .expect("started");
+        lab.apply(LogCommand::Operate(OperateCommand::ReportRamp {
+            node: NodeId(1),
+            segment,
+            epoch,
+            tag,
+            command,
+            progress,
+        }))
+        .expect("started");
         lab.report(1, CommandState::Dispatched, None);
         assert_eq!(lab.stalled_alarm_text(), None);
-        lab.apply(LogCommand::EndSession { node: NodeId(1), session: SessionId(1) }).expect("ended");
-        lab.apply(LogCommand::OpenSession { node: NodeId(1), after: SessionId(1), terms: LeaseTerms::default() }).expect("opened");
+        lab.apply(LogCommand::EndSession {
+            node: NodeId(1),
+            session: SessionId(1),
+        })
+        .expect("ended");
+        lab.apply(LogCommand::OpenSession {
+            node: NodeId(1),
+            after: SessionId(1),
+            terms: LeaseTerms::default(),
+        })
+        .expect("opened");
         assert!(lab.machine.hold(&path("current")).is_some());
         lab
     }
 
     /// Returns the text of the ramp-stalled alarm, if it is active.
     fn stalled_alarm_text(&self) -> Option<String> {
-        let alarm = self.machine.alarm(&AlarmId::parse("system/ramp-stalled/plc-1").expect("an id"))?;
+        let alarm = self
+            .machine
+            .alarm(&AlarmId::parse("system/ramp-stalled/plc-1").expect("an id"))?;
         alarm.condition.is_active().then(|| alarm.text.to_string())
     }
 }
@@ -386,17 +666,33 @@ impl Lab {
 fn a_held_ramp_has_an_alarm_until_an_operator_decides() {
     let tag = path("current");
     let decisions = [
-        Operation::ReleaseHold { tag: tag.clone(), adopt: None },
-        Operation::ReleaseHold { tag: tag.clone(), adopt: Some(Value::F64(23.0)) },
-        Operation::Ramp { tag: tag.clone(), op: RampOp::Pause },
-        Operation::Ramp { tag, op: RampOp::Stop },
-        Operation::ApplySite { site: site(), expected_version: None },
+        Operation::ReleaseHold {
+            tag: tag.clone(),
+            adopt: None,
+        },
+        Operation::ReleaseHold {
+            tag: tag.clone(),
+            adopt: Some(Value::F64(23.0)),
+        },
+        Operation::Ramp {
+            tag: tag.clone(),
+            op: RampOp::Pause,
+        },
+        Operation::Ramp {
+            tag,
+            op: RampOp::Stop,
+        },
+        Operation::ApplySite {
+            site: site(),
+            expected_version: None,
+        },
     ];
     for decision in decisions {
         let mut lab = Lab::with_held_ramp(FeatureLevel::Three);
         let text = lab.stalled_alarm_text().expect("an alarm");
         assert!(text.contains("hall/plc-1/current to 100 A"), "{text}");
-        lab.apply(decision.clone().into_command(RequestOrigin::new("bob", ""))).expect("done");
+        lab.apply(decision.clone().into_command(RequestOrigin::new("bob", "")))
+            .expect("done");
         assert_eq!(lab.stalled_alarm_text(), None, "{decision:?}");
     }
 }
@@ -417,25 +713,67 @@ fn the_audit_records_each_unsuccessful_outcome_from_level_three_on() {
         lab.raise_level(level);
         // Without an owner, the state machine ends this action by itself.
         lab.open_session();
-        lab.apply(LogCommand::EndSession { node: NodeId(1), session: SessionId(1) }).expect("ended");
+        lab.apply(LogCommand::EndSession {
+            node: NodeId(1),
+            session: SessionId(1),
+        })
+        .expect("ended");
         lab.run(9, "start").expect("accepted");
         lab.now = lab.now.saturating_add(std::time::Duration::from_secs(11));
         lab.apply(LogCommand::ExpireCommands).expect("expired");
-        lab.apply(LogCommand::OpenSession { node: NodeId(1), after: SessionId(1), terms: LeaseTerms::default() }).expect("opened");
+        lab.apply(LogCommand::OpenSession {
+            node: NodeId(1),
+            after: SessionId(1),
+            terms: LeaseTerms::default(),
+        })
+        .expect("opened");
         for (id, state) in (1..).zip([Failed, Verified, VerifyFailed, Expired, Unknown]) {
             lab.submit(id, "valve", Value::Bool(true));
-            assert_eq!([lab.report(id, state, None), lab.report(id, state, None)], [0, 1], "a repeated report is refused");
+            assert_eq!(
+                [lab.report(id, state, None), lab.report(id, state, None)],
+                [0, 1],
+                "a repeated report is refused"
+            );
         }
         assert_eq!(lab.machine.audit_chain_violation(), None);
-        lab.machine.audit().filter(|entry| entry.action == "outcome").cloned().collect::<Vec<_>>()
+        lab.machine
+            .audit()
+            .filter(|entry| entry.action == "outcome")
+            .cloned()
+            .collect::<Vec<_>>()
     };
     assert!(outcomes(FeatureLevel::Two).is_empty());
     let entries = outcomes(FeatureLevel::Three);
-    let found: Vec<_> = entries.iter().map(|entry| (entry.command_id.expect("an id").0[0], entry.after.as_str())).collect();
-    assert_eq!(found, [(9, "expired"), (1, "failed"), (3, "verify_failed"), (4, "expired"), (5, "unknown")]);
+    let found: Vec<_> = entries
+        .iter()
+        .map(|entry| (entry.command_id.expect("an id").0[0], entry.after.as_str()))
+        .collect();
+    assert_eq!(
+        found,
+        [
+            (9, "expired"),
+            (1, "failed"),
+            (3, "verify_failed"),
+            (4, "expired"),
+            (5, "unknown")
+        ]
+    );
     let failed = &entries[1];
-    assert!(failed.detail.starts_with(&format!("failed: setpoint true by ann: {} ", ErrorCode::WriteFailed)), "{failed:?}");
-    assert_eq!((failed.target.as_str(), failed.reason.as_str(), failed.refused), ("hall/plc-1/valve", "pump down", None));
+    assert!(
+        failed.detail.starts_with(&format!(
+            "failed: setpoint true by ann: {} ",
+            ErrorCode::WriteFailed
+        )),
+        "{failed:?}"
+    );
+    assert_eq!(
+        (
+            failed.target.as_str(),
+            failed.reason.as_str(),
+            failed.refused
+        ),
+        ("hall/plc-1/valve", "pump down", None)
+    );
 }
 
 impl Lab {
@@ -444,8 +782,18 @@ impl Lab {
         let (mut lab, mut site) = (Self::new(), site());
         lab.raise_level(FeatureLevel::Four);
         let tags = &mut site.devices.get_mut("plc-1").expect("the device").tags;
-        let halt = TagSpec { source: Register { table: Table::Coil, address: 2 }.into(), ..tags["start"].clone() };
-        let valve = TagSpec { stop: Some(name("halt")), ..tags["valve"].clone() };
+        let halt = TagSpec {
+            source: Register {
+                table: Table::Coil,
+                address: 2,
+            }
+            .into(),
+            ..tags["start"].clone()
+        };
+        let valve = TagSpec {
+            stop: Some(name("halt")),
+            ..tags["valve"].clone()
+        };
         tags.insert(name("halt"), halt);
         tags.insert(name("valve"), valve);
         lab.apply_site(site);
@@ -462,13 +810,23 @@ fn stop_passes_a_full_queue_and_cancels_only_earlier_commands() {
     }
     lab.report(1, CommandState::Dispatched, None);
     lab.submit(100, "valve", Value::Bool(true));
-    assert_eq!(lab.run(101, "halt").expect("stored").state(), CommandState::Committed);
-    assert_eq!([2, 100].map(|id| lab.record(id).state()), [CommandState::Cancelled; 2]);
+    assert_eq!(
+        lab.run(101, "halt").expect("stored").state(),
+        CommandState::Committed
+    );
+    assert_eq!(
+        [2, 100].map(|id| lab.record(id).state()),
+        [CommandState::Cancelled; 2]
+    );
     assert_eq!(lab.record(1).call.stop_requested_by.as_deref(), Some("ann"));
     lab.submit(102, "valve", Value::Bool(true));
     lab.run(101, "halt").expect("a retry");
     assert_eq!(lab.record(102).state(), CommandState::Committed);
-    assert!(lab.machine.accept_as_stop(&path("halt"), Some(&Value::Bool(false)), "").is_none());
+    assert!(
+        lab.machine
+            .accept_as_stop(&path("halt"), Some(&Value::Bool(false)), "")
+            .is_none()
+    );
 }
 
 #[test]
@@ -477,7 +835,12 @@ fn stop_withdraws_a_setpoint_that_only_its_echo_has_verified() {
     lab.submit(1, "valve", Value::Bool(true));
     lab.report(1, CommandState::Verified, None);
     lab.run(2, "halt").expect("stored");
-    assert_eq!(lab.machine.setpoint(&path("valve")).map(|setpoint| setpoint.state), Some(CommandState::Cancelled));
+    assert_eq!(
+        lab.machine
+            .setpoint(&path("valve"))
+            .map(|setpoint| setpoint.state),
+        Some(CommandState::Cancelled)
+    );
 }
 
 #[test]
@@ -485,10 +848,20 @@ fn halt_without_a_stop_action_cancels_only_unwritten_commands() {
     let mut lab = Lab::new();
     lab.raise_level(FeatureLevel::Four);
     lab.open_session();
-    for (id, before, after) in [(1, CommandState::Dispatched, CommandState::Cancelled), (2, CommandState::Written, CommandState::Written)] {
+    for (id, before, after) in [
+        (1, CommandState::Dispatched, CommandState::Cancelled),
+        (2, CommandState::Written, CommandState::Written),
+    ] {
         lab.submit(id, "valve", Value::Bool(true));
         lab.report(id, before, None);
-        lab.apply(Operation::Ramp { tag: path("valve"), op: RampOp::Halt }.into_command(RequestOrigin::new("bob", ""))).expect("halted");
+        lab.apply(
+            Operation::Ramp {
+                tag: path("valve"),
+                op: RampOp::Halt,
+            }
+            .into_command(RequestOrigin::new("bob", "")),
+        )
+        .expect("halted");
         assert_eq!(lab.record(id).state(), after);
     }
 }

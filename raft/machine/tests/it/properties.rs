@@ -1,26 +1,34 @@
-//! Property tests of the state machine's guarantees, on random command histories of a small lab (see `generate`).
+//! Property tests of the state machine's guarantees, on random command histories of a small lab
+//! (see `generate`).
 //!
-//! A failing case prints the shrunk history and a seed that reproduces it. Set `PROPTEST_CASES=10000` to run more cases.
+//! A failing case prints the shrunk history and a seed that reproduces it. Set
+//! `PROPTEST_CASES=10000` to run more cases.
 
 use crate::generate::{
-    self, StampedCommand, alarm_history, control_history, corruption, dedup_history, history, hostile_history, operate_history,
-    ownership_history, restore_history, run_history,
+    self, StampedCommand, alarm_history, control_history, corruption, dedup_history, history,
+    hostile_history, operate_history, ownership_history, restore_history, run_history,
 };
 use crate::steps;
 use labkeeper_alarm::Transition;
 use labkeeper_machine::commands::control_lock::LockLossCause;
 use labkeeper_machine::interlocks::InterlockStatus;
 use labkeeper_machine::runs::Run;
-use labkeeper_machine::{Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Reply, RequestOrigin, TakeoverCause};
+use labkeeper_machine::{
+    Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Reply, RequestOrigin,
+    TakeoverCause,
+};
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, NodeId, Revision, TagPath, Timestamp};
+use labkeeper_model::{
+    AlarmId, CommandId, CommandState, ErrorCode, NodeId, Revision, TagPath, Timestamp,
+};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use std::collections::{BTreeMap, BTreeSet};
 use steps::{check_step, debug_text};
 
-/// Maximum time step that keeps every command of a history (62 entries) younger than 24 h: 62 x 20 min = 20.7 h.
+/// Maximum time step that keeps every command of a history (62 entries) younger than 24 h: 62 x 20
+/// min = 20.7 h.
 const MILLIS_STEP_NO_EVICTION: i64 = 20 * 60 * 1000;
 /// Maximum time step that lets some commands of a history be evicted: 62 x 2 h is about five days.
 const MILLIS_STEP_WITH_EVICTION: i64 = 2 * 3_600 * 1000;
@@ -44,25 +52,47 @@ fn check_history(
 
 /// Checks a run journal against its state before the last entry.
 fn check_run(previous: Option<&Run>, run: &Run) -> Result<(), TestCaseError> {
-    prop_assert!(run.steps.iter().enumerate().all(|(index, step)| step.number as usize == index));
-    prop_assert_eq!(run.bytes, run.steps.iter().map(|step| step.bytes()).sum::<usize>());
-    let Some(previous) = previous else { return Ok(()) };
-    let has_same_writer = run.attempt == previous.attempt && run.writer == previous.writer && run.id == previous.id;
+    prop_assert!(
+        run.steps
+            .iter()
+            .enumerate()
+            .all(|(index, step)| step.number as usize == index)
+    );
+    prop_assert_eq!(
+        run.bytes,
+        run.steps.iter().map(|step| step.bytes()).sum::<usize>()
+    );
+    let Some(previous) = previous else {
+        return Ok(());
+    };
+    let has_same_writer =
+        run.attempt == previous.attempt && run.writer == previous.writer && run.id == previous.id;
     prop_assert!(has_same_writer || run.attempt == previous.attempt + 1);
     if run.id != previous.id {
         return Ok(());
     }
     prop_assert!(run.steps.len() >= previous.steps.len());
-    prop_assert!(previous.end.is_none() || (run.end == previous.end && run.steps == previous.steps));
+    prop_assert!(
+        previous.end.is_none() || (run.end == previous.end && run.steps == previous.steps)
+    );
     for (old, new) in previous.steps.iter().zip(&run.steps) {
-        let has_ended = old.ended.is_none() && new.ended.is_some() && new.repeats == old.repeats && new.deadline == old.deadline;
-        prop_assert!(new == old || has_ended || new.repeats > old.repeats, "{:?} after {:?}", new, old);
+        let has_ended = old.ended.is_none()
+            && new.ended.is_some()
+            && new.repeats == old.repeats
+            && new.deadline == old.deadline;
+        prop_assert!(
+            new == old || has_ended || new.repeats > old.repeats,
+            "{:?} after {:?}",
+            new,
+            old
+        );
     }
     Ok(())
 }
 
 proptest! {
-    /// `apply` is total, and all invariants hold after every entry. (In this build, `apply` itself panics if a step breaks an invariant.)
+    /// `apply` is total, and all invariants hold after every entry. (In this build, `apply` itself
+    /// panics if a step breaks an invariant.)
     #[test]
     fn hostile_history_keeps_every_invariant(entries in hostile_history()) {
         check_history(entries, |_, _| Ok(()))?;
@@ -92,8 +122,8 @@ proptest! {
         check_history(entries, |_, _| Ok(()))?;
     }
 
-    /// All invariants hold with many alarms. Each occurrence is raised once and in order, and firing the timers a second time has no
-    /// effect.
+    /// All invariants hold with many alarms. Each occurrence is raised once and in order, and
+    /// firing the timers a second time has no effect.
     #[test]
     fn alarm_history_keeps_every_invariant(entries in alarm_history()) {
         let mut raised: BTreeMap<AlarmId, u64> = BTreeMap::new();
@@ -116,7 +146,8 @@ proptest! {
         })?;
     }
 
-    /// All invariants hold while notes are written and pruned. A note never loses a version, and a pinned note is never deleted.
+    /// All invariants hold while notes are written and pruned. A note never loses a version, and a
+    /// pinned note is never deleted.
     #[test]
     fn logbook_history_keeps_every_version(entries in generate::logbook_history()) {
         let mut previous = labkeeper_machine::logbook::Logbook::default();
@@ -137,7 +168,8 @@ proptest! {
         })?;
     }
 
-    /// All invariants hold while processes compete for a run journal. It has no gaps, and its steps only move forward.
+    /// All invariants hold while processes compete for a run journal. It has no gaps, and its steps
+    /// only move forward.
     #[test]
     fn run_history_keeps_every_invariant(entries in run_history()) {
         let mut previous: Option<Run> = None;
@@ -151,13 +183,15 @@ proptest! {
         })?;
     }
 
-    /// All invariants hold while documents change. The store has exactly the images that its revisions use.
+    /// All invariants hold while documents change. The store has exactly the images that its
+    /// revisions use.
     #[test]
     fn document_history_keeps_every_invariant(entries in generate::document_history()) {
         check_history(entries, |_, _| Ok(()))?;
     }
 
-    /// All invariants hold while presets are restored. Each row waits for the one before, and no restore is stuck (`steps/restores.rs`).
+    /// All invariants hold while presets are restored. Each row waits for the one before, and no
+    /// restore is stuck (`steps/restores.rs`).
     #[test]
     fn restore_history_keeps_every_invariant(entries in restore_history()) {
         check_history(entries, |_, _| Ok(()))?;
@@ -169,7 +203,8 @@ proptest! {
         check_history(entries, |_, _| Ok(()))?;
     }
 
-    /// Recovery from any state gives a valid state. After recovery from a backup or an old log, the site writes nothing on its own.
+    /// Recovery from any state gives a valid state. After recovery from a backup or an old log, the
+    /// site writes nothing on its own.
     #[test]
     fn recovery_from_any_state_gives_a_valid_site(
         entries in prop_oneof![history(MILLIS_STEP_WITH_EVICTION), ownership_history(), control_history(), alarm_history(), operate_history()],
@@ -208,7 +243,8 @@ proptest! {
         }
     }
 
-    /// `apply` is deterministic. Restoring a snapshot at any point, even between two commands of one entry, does not change later results.
+    /// `apply` is deterministic. Restoring a snapshot at any point, even between two commands of
+    /// one entry, does not change later results.
     #[test]
     fn restored_machine_behaves_like_one_that_never_stopped(
         entries in prop_oneof![
@@ -233,7 +269,8 @@ proptest! {
         prop_assert_eq!(debug_text(&uninterrupted), debug_text(&Machine::restore(shuffled)), "the indexes must be equal too");
     }
 
-    /// A setpoint that was acknowledged as committed stays the desired value until a newer one is committed. Its command stays stored.
+    /// A setpoint that was acknowledged as committed stays the desired value until a newer one is
+    /// committed. Its command stays stored.
     #[test]
     fn an_acknowledged_setpoint_is_not_lost(entries in history(MILLIS_STEP_NO_EVICTION)) {
         let mut machine = Machine::new();
@@ -260,8 +297,8 @@ proptest! {
         }
     }
 
-    /// Any client may retry an answered request at any time and any number of times. The retry returns the same command and does not change
-    /// the state.
+    /// Any client may retry an answered request at any time and any number of times. The retry
+    /// returns the same command and does not change the state.
     #[test]
     fn retried_setpoint_returns_the_same_command_and_changes_nothing(
         entries in history(MILLIS_STEP_NO_EVICTION),
@@ -288,8 +325,9 @@ proptest! {
         }
     }
 
-    /// After any history, running placement twice has the same effect as running it once. If only time passes and owners release segments
-    /// on request, placement converges, and no segment returns to a previous owner.
+    /// After any history, running placement twice has the same effect as running it once. If only
+    /// time passes and owners release segments on request, placement converges, and no segment
+    /// returns to a previous owner.
     #[test]
     fn placement_is_idempotent_and_converges(entries in prop_oneof![history(MILLIS_STEP_WITH_EVICTION), ownership_history()]) {
         let mut machine = Machine::new();
@@ -308,7 +346,8 @@ proptest! {
         }
     }
 
-    /// A corrupt dump still gives a working state machine, which records the violations that it found.
+    /// A corrupt dump still gives a working state machine, which records the violations that it
+    /// found.
     #[test]
     fn corrupt_dump_does_not_stop_a_node(
         mut before_corruption in history(MILLIS_STEP_WITH_EVICTION),
@@ -334,29 +373,57 @@ proptest! {
     }
 }
 
-/// Advances the time to the next placement review, runs placement, and makes owners release the requested segments. Returns whether another
-/// round is needed.
-fn run_placement_round(machine: &mut Machine, owners: &mut BTreeMap<String, Vec<Option<u64>>>) -> Result<bool, TestCaseError> {
+/// Advances the time to the next placement review, runs placement, and makes owners release the
+/// requested segments. Returns whether another round is needed.
+fn run_placement_round(
+    machine: &mut Machine,
+    owners: &mut BTreeMap<String, Vec<Option<u64>>>,
+) -> Result<bool, TestCaseError> {
     let due = machine.next_placement_review();
-    let stamp = EntryStamp { index: machine.applied() + 1, time: due.unwrap_or_default().max(machine.time()), term: 1 };
-    machine.apply(stamp, LogCommand::PlaceSegments).reply.map_err(|rejection| TestCaseError::fail(rejection.to_string()))?;
+    let stamp = EntryStamp {
+        index: machine.applied() + 1,
+        time: due.unwrap_or_default().max(machine.time()),
+        term: 1,
+    };
+    machine
+        .apply(stamp, LogCommand::PlaceSegments)
+        .reply
+        .map_err(|rejection| TestCaseError::fail(rejection.to_string()))?;
     let before = machine.dump();
     let repeated = machine.apply(stamp, LogCommand::PlaceSegments);
-    prop_assert_eq!((debug_text(&before), vec![]), (debug_text(&machine.dump()), repeated.effects));
-    prop_assert!(machine.next_placement_review().is_none_or(|next| next > machine.time()));
+    prop_assert_eq!(
+        (debug_text(&before), vec![]),
+        (debug_text(&machine.dump()), repeated.effects)
+    );
+    prop_assert!(
+        machine
+            .next_placement_review()
+            .is_none_or(|next| next > machine.time())
+    );
     for (segment, ownership) in machine.ownerships() {
         let seen = owners.entry(segment.to_owned()).or_default();
         if seen.last() != Some(&ownership.owner.map(|id| id.0)) {
             seen.push(ownership.owner.map(|id| id.0));
         }
     }
-    let releases: Vec<_> =
-        machine.sessions().iter().map(|(node, session)| (*node, session.id, machine.segments_to_release(*node))).collect();
+    let releases: Vec<_> = machine
+        .sessions()
+        .iter()
+        .map(|(node, session)| (*node, session.id, machine.segments_to_release(*node)))
+        .collect();
     let mut needs_another_round = due.is_some();
     for (node, session, to_release) in releases {
         for (segment, epoch) in to_release {
             needs_another_round = true;
-            let released = machine.apply(stamp, LogCommand::ReleaseSegment { node, session, segment, epoch });
+            let released = machine.apply(
+                stamp,
+                LogCommand::ReleaseSegment {
+                    node,
+                    session,
+                    segment,
+                    epoch,
+                },
+            );
             prop_assert_eq!(released.reply, Ok(Reply::Done));
             prop_assert_eq!(machine.violations(), vec![]);
         }
@@ -364,24 +431,55 @@ fn run_placement_round(machine: &mut Machine, owners: &mut BTreeMap<String, Vec<
     Ok(needs_another_round)
 }
 
-/// Node ids are never reused, even if one entry carries many commands and nodes are removed immediately.
+/// Node ids are never reused, even if one entry carries many commands and nodes are removed
+/// immediately.
 #[test]
 fn node_ids_are_never_reused() {
     let mut machine = Machine::new();
     let node = |n: u8| generate::plain_node(n);
     machine.apply(
-        EntryStamp { index: 1, time: Timestamp(0), term: 1 },
-        LogCommand::InitializeSite { level: FeatureLevel::One, site_id: [1; 16], node: node(0) },
+        EntryStamp {
+            index: 1,
+            time: Timestamp(0),
+            term: 1,
+        },
+        LogCommand::InitializeSite {
+            level: FeatureLevel::One,
+            site_id: [1; 16],
+            node: node(0),
+        },
     );
     let mut assigned = vec![1];
     for index in 2..20u64 {
         for n in 0..30u8 {
-            let stamp = EntryStamp { index, time: Timestamp(0), term: 1 };
+            let stamp = EntryStamp {
+                index,
+                time: Timestamp(0),
+                term: 1,
+            };
             let removed = assigned.last().copied().unwrap_or_default();
-            machine.apply(stamp, Operation::RemoveNode { id: NodeId(removed) }.into_command(RequestOrigin::new("ann", "")));
-            let mut new_node = NodeInfo { instance: [0xff; 16], ..node(n) };
+            machine.apply(
+                stamp,
+                Operation::RemoveNode {
+                    id: NodeId(removed),
+                }
+                .into_command(RequestOrigin::new("ann", "")),
+            );
+            let mut new_node = NodeInfo {
+                instance: [0xff; 16],
+                ..node(n)
+            };
             (new_node.instance[0], new_node.instance[1]) = (index as u8, n);
-            if let Ok(Reply::Node(id)) = machine.apply(stamp, LogCommand::AdmitNode { level: FeatureLevel::One, node: new_node }).reply {
+            if let Ok(Reply::Node(id)) = machine
+                .apply(
+                    stamp,
+                    LogCommand::AdmitNode {
+                        level: FeatureLevel::One,
+                        node: new_node,
+                    },
+                )
+                .reply
+            {
                 assert!(!assigned.contains(&id.0), "node id {id} was reused");
                 assigned.push(id.0);
             }
@@ -390,7 +488,8 @@ fn node_ids_are_never_reused() {
     assert!(assigned.len() > 10, "{assigned:?}");
 }
 
-/// Checks the coverage of the generators. The properties above are only meaningful if the histories reach the possible outcomes.
+/// Checks the coverage of the generators. The properties above are only meaningful if the histories
+/// reach the possible outcomes.
 #[test]
 fn histories_cover_command_states_takeover_causes_and_refusals() {
     let mut runner = TestRunner::deterministic();
@@ -406,8 +505,7 @@ fn histories_cover_command_states_takeover_causes_and_refusals() {
     };
     let mut held = 0;
     let mut transitions: BTreeMap<Transition, usize> = BTreeMap::new();
-    let entries =
-        prop_oneof![2 => history(MILLIS_STEP_NO_EVICTION), 2 => ownership_history(), 1 => control_history(), 3 => alarm_history()];
+    let entries = prop_oneof![2 => history(MILLIS_STEP_NO_EVICTION), 2 => ownership_history(), 1 => control_history(), 3 => alarm_history()];
     for _ in 0..3_000 {
         let mut machine = Machine::new();
         for (stamp, command) in entries.new_tree(&mut runner).expect("a history").current() {
@@ -415,33 +513,74 @@ fn histories_cover_command_states_takeover_causes_and_refusals() {
                 *refused.entry(rejection.code).or_default() += 1;
             }
         }
-        machine.takeovers().for_each(|record| *causes.entry(record.cause).or_default() += 1);
+        machine
+            .takeovers()
+            .for_each(|record| *causes.entry(record.cause).or_default() += 1);
         held += machine.held_tags().count();
-        machine.interlocks().for_each(|(_, interlock)| *statuses.entry(interlock.status()).or_default() += 1);
-        machine.control_losses().for_each(|(_, loss)| *lock_losses.entry(loss_name(&loss.cause)).or_default() += 1);
-        machine.alarm_journal().for_each(|row| *transitions.entry(row.transition).or_default() += 1);
+        machine
+            .interlocks()
+            .for_each(|(_, interlock)| *statuses.entry(interlock.status()).or_default() += 1);
+        machine
+            .control_losses()
+            .for_each(|(_, loss)| *lock_losses.entry(loss_name(&loss.cause)).or_default() += 1);
+        machine
+            .alarm_journal()
+            .for_each(|row| *transitions.entry(row.transition).or_default() += 1);
         for record in machine.recent_commands() {
-            record.steps.iter().for_each(|step| *reached.entry(step.0).or_default() += 1);
-            record.error.iter().for_each(|error| *refused.entry(error.0).or_default() += 1);
+            record
+                .steps
+                .iter()
+                .for_each(|step| *reached.entry(step.0).or_default() += 1);
+            record
+                .error
+                .iter()
+                .for_each(|error| *refused.entry(error.0).or_default() += 1);
         }
     }
-    for state in CommandState::ALL.into_iter().filter(|state| !matches!(state, CommandState::Received | CommandState::Validated)) {
-        assert!(reached.get(&state).is_some_and(|count| *count >= 5), "{state}: {reached:?}");
+    for state in CommandState::ALL
+        .into_iter()
+        .filter(|state| !matches!(state, CommandState::Received | CommandState::Validated))
+    {
+        assert!(
+            reached.get(&state).is_some_and(|count| *count >= 5),
+            "{state}: {reached:?}"
+        );
     }
     assert!(refused.len() >= 27, "{refused:?}");
     for cause in &TakeoverCause::ALL {
-        assert!(causes.get(cause).is_some_and(|count| *count >= 5), "{cause}: {causes:?}");
+        assert!(
+            causes.get(cause).is_some_and(|count| *count >= 5),
+            "{cause}: {causes:?}"
+        );
     }
     assert!(held >= 20, "{held} tags held");
-    for status in [InterlockStatus::Healthy, InterlockStatus::Tripped, InterlockStatus::Latched, InterlockStatus::Unknown] {
-        assert!(statuses.get(&status).is_some_and(|count| *count >= 5), "{status}: {statuses:?}");
+    for status in [
+        InterlockStatus::Healthy,
+        InterlockStatus::Tripped,
+        InterlockStatus::Latched,
+        InterlockStatus::Unknown,
+    ] {
+        assert!(
+            statuses.get(&status).is_some_and(|count| *count >= 5),
+            "{status}: {statuses:?}"
+        );
     }
     for cause in ["expired", "taken", "broken"] {
-        assert!(lock_losses.get(cause).is_some_and(|count| *count >= 5), "{cause}: {lock_losses:?}");
+        assert!(
+            lock_losses.get(cause).is_some_and(|count| *count >= 5),
+            "{cause}: {lock_losses:?}"
+        );
     }
     // No alarm class of this lab uses the two-person rule.
-    for (transition, _) in Transition::ALL.iter().filter(|row| row.0 != Transition::OutOfServiceRequested) {
-        assert!(transitions.get(transition).is_some_and(|count| *count >= 3), "{}: {transitions:?}", transition.as_str());
+    for (transition, _) in Transition::ALL
+        .iter()
+        .filter(|row| row.0 != Transition::OutOfServiceRequested)
+    {
+        assert!(
+            transitions.get(transition).is_some_and(|count| *count >= 3),
+            "{}: {transitions:?}",
+            transition.as_str()
+        );
     }
 }
 
@@ -456,9 +595,18 @@ fn restore_histories_reach_every_state() {
         for (stamp, command) in entries.new_tree(&mut runner).expect("a history").current() {
             machine.apply(stamp, command);
         }
-        reached.extend(machine.restores().iter().filter(|restore| restore.request.rows.len() > 1).map(|restore| restore.state));
+        reached.extend(
+            machine
+                .restores()
+                .iter()
+                .filter(|restore| restore.request.rows.len() > 1)
+                .map(|restore| restore.state),
+        );
     }
-    assert_eq!(reached, BTreeSet::from(labkeeper_machine::restores::RestoreState::ALL));
+    assert_eq!(
+        reached,
+        BTreeSet::from(labkeeper_machine::restores::RestoreState::ALL)
+    );
 }
 
 /// Checks that the generated histories fill a run journal, and change its writer.
@@ -472,7 +620,11 @@ fn run_histories_store_steps_of_several_writers() {
         for (stamp, command) in entries.new_tree(&mut runner).expect("a history").current() {
             machine.apply(stamp, command);
         }
-        resumed += usize::from(machine.program_run(&generate::runs::program()).is_some_and(|run| run.attempt > 1 && run.steps.len() > 1));
+        resumed += usize::from(
+            machine
+                .program_run(&generate::runs::program())
+                .is_some_and(|run| run.attempt > 1 && run.steps.len() > 1),
+        );
     }
     assert!(resumed >= 10, "{resumed} of 100 histories");
 }

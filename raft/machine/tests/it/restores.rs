@@ -1,19 +1,31 @@
-//! Tests the restores of presets: their order, their refusals, and every event that can happen while one is running.
+//! Tests the restores of presets: their order, their refusals, and every event that can happen
+//! while one is running.
 
-#![allow(clippy::type_complexity, reason = "tables of test cases contain functions")]
+#![allow(
+    clippy::type_complexity,
+    reason = "tables of test cases contain functions"
+)]
 
-use labkeeper_machine::access::{AccessCommand, AccessOp, AuthenticatedCaller, Authentication, digest};
+use labkeeper_machine::access::{
+    AccessCommand, AccessOp, AuthenticatedCaller, Authentication, digest,
+};
 use labkeeper_machine::cluster::keys::KeyCommand;
 use labkeeper_machine::documents::{Content, DocumentChange, DocumentKind, Images};
-use labkeeper_machine::restores::{RESTORES_MAX, Restore, RestoreRequest, RestoreRow, RestoreState};
+use labkeeper_machine::restores::{
+    RESTORES_MAX, Restore, RestoreRequest, RestoreRow, RestoreState,
+};
 use labkeeper_machine::{
-    AlarmOp, CommandReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, OperateCommand, Operation, RampOp, RampProgress,
-    RampState, Recovery, RecoverySource, RequestOrigin, SetpointRequest,
+    AlarmOp, CommandReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo,
+    OperateCommand, Operation, RampOp, RampProgress, RampState, Recovery, RecoverySource,
+    RequestOrigin, SetpointRequest,
 };
 use labkeeper_model::access::{CredentialId, Grant, Role};
-use labkeeper_model::site::{Access, DeviceSpec, Limits, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType};
+use labkeeper_model::site::{
+    Access, DeviceSpec, Limits, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType,
+};
 use labkeeper_model::{
-    AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Revision, SessionId, TagPath, Timestamp, Value,
+    AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Revision, SessionId,
+    TagPath, Timestamp, Value,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,25 +40,62 @@ fn path(tag: &str) -> TagPath {
     TagPath::parse(&format!("hall/psu/{tag}")).expect("a path")
 }
 
-/// Returns a site with the tags `a`, `b`, `c` and `ramped`, after `change` has been applied to the tag `b`.
+/// Returns a site with the tags `a`, `b`, `c` and `ramped`, after `change` has been applied to the
+/// tag `b`.
 fn site(change: impl FnOnce(TagSpec) -> Option<TagSpec>) -> SiteSpec {
     let tag = |address| TagSpec {
-        source: Register { table: Table::Holding, address }.into(),
+        source: Register {
+            table: Table::Holding,
+            address,
+        }
+        .into(),
         value_type: ValueType::F32,
         access: Access::ReadWrite,
         unit: "A".into(),
-        limits: Some(Limits { min: 0.0, max: 100.0 }),
+        limits: Some(Limits {
+            min: 0.0,
+            max: 100.0,
+        }),
         ..TagSpec::default()
     };
-    let fixed = [(name("a"), tag(0)), (name("c"), tag(4)), (name("ramped"), TagSpec { ramp_per_s: Some(0.01), ..tag(6) })];
-    let tags = fixed.into_iter().chain(change(tag(2)).map(|spec| (name("b"), spec))).collect();
-    let psu = DeviceSpec { segment: name("hall"), address: "127.0.0.1:502".into(), tags, ..DeviceSpec::default() };
-    SiteSpec { segments: [(name("hall"), SegmentSpec::default())].into(), devices: [(name("psu"), psu)].into(), ..SiteSpec::default() }
+    let fixed = [
+        (name("a"), tag(0)),
+        (name("c"), tag(4)),
+        (
+            name("ramped"),
+            TagSpec {
+                ramp_per_s: Some(0.01),
+                ..tag(6)
+            },
+        ),
+    ];
+    let tags = fixed
+        .into_iter()
+        .chain(change(tag(2)).map(|spec| (name("b"), spec)))
+        .collect();
+    let psu = DeviceSpec {
+        segment: name("hall"),
+        address: "127.0.0.1:502".into(),
+        tags,
+        ..DeviceSpec::default()
+    };
+    SiteSpec {
+        segments: [(name("hall"), SegmentSpec::default())].into(),
+        devices: [(name("psu"), psu)].into(),
+        ..SiteSpec::default()
+    }
 }
 
 fn node() -> NodeInfo {
     let (grpc, http) = ("host:1".into(), "http://host:2".into());
-    NodeInfo { name: name("a"), instance: [1; 16], grpc, http, reach: vec!["*".into()], driver_digests: [].into() }
+    NodeInfo {
+        name: name("a"),
+        instance: [1; 16],
+        grpc,
+        http,
+        reach: vec!["*".into()],
+        driver_digests: [].into(),
+    }
 }
 
 struct Lab {
@@ -61,14 +110,29 @@ impl Lab {
     }
 
     fn at_level(level: FeatureLevel) -> Self {
-        let mut lab = Self { machine: Machine::new(), now: Timestamp::from_millis(1_000_000), caller: None };
-        lab.apply(LogCommand::InitializeSite { level, site_id: [1; 16], node: node() }).expect("initialized");
+        let mut lab = Self {
+            machine: Machine::new(),
+            now: Timestamp::from_millis(1_000_000),
+            caller: None,
+        };
+        lab.apply(LogCommand::InitializeSite {
+            level,
+            site_id: [1; 16],
+            node: node(),
+        })
+        .expect("initialized");
         lab.configure(site(Some));
-        lab.apply(LogCommand::OpenSession { node: NODE, after: SessionId(0), terms: LeaseTerms::default() }).expect("a session");
+        lab.apply(LogCommand::OpenSession {
+            node: NODE,
+            after: SessionId(0),
+            terms: LeaseTerms::default(),
+        })
+        .expect("a session");
         lab
     }
 
-    /// Applies a command to a state machine that was just loaded from a snapshot, as that of a new leader may be.
+    /// Applies a command to a state machine that was just loaded from a snapshot, as that of a new
+    /// leader may be.
     fn apply(&mut self, command: LogCommand) -> Result<(), ErrorCode> {
         self.machine = Machine::restore(self.machine.dump());
         let reply = self.machine.apply(self.stamp(), command).reply;
@@ -77,7 +141,11 @@ impl Lab {
     }
 
     fn stamp(&self) -> EntryStamp {
-        EntryStamp { index: self.machine.applied() + 1, time: self.now, term: 1 }
+        EntryStamp {
+            index: self.machine.applied() + 1,
+            time: self.now,
+            term: 1,
+        }
     }
 
     fn request(&mut self, operation: Operation) -> Result<(), ErrorCode> {
@@ -89,27 +157,55 @@ impl Lab {
     }
 
     fn as_root(&mut self, op: AccessOp) {
-        let root = AuthenticatedCaller { authentication: Authentication::Local("root@a".into()), from: String::new() };
-        self.apply(Operation::Access(op).into_command(RequestOrigin::default()).with_caller(root)).expect("root may do everything");
+        let root = AuthenticatedCaller {
+            authentication: Authentication::Local("root@a".into()),
+            from: String::new(),
+        };
+        self.apply(
+            Operation::Access(op)
+                .into_command(RequestOrigin::default())
+                .with_caller(root),
+        )
+        .expect("root may do everything");
     }
 
     /// Turns authentication on, and logs in as the operator ann.
     fn log_in(&mut self) -> CredentialId {
-        self.apply(LogCommand::Keys(KeyCommand::Secure { authority: [1; 32], actor: String::new() })).expect("keys");
+        self.apply(LogCommand::Keys(KeyCommand::Secure {
+            authority: [1; 32],
+            actor: String::new(),
+        }))
+        .expect("keys");
         for (user, role) in [("ann", Role::Operator), ("boss", Role::Admin)] {
-            self.as_root(AccessOp::AddUser { name: name(user), grants: vec![role.into()], password: Some("a hash".into()) });
+            self.as_root(AccessOp::AddUser {
+                name: name(user),
+                grants: vec![role.into()],
+                password: Some("a hash".into()),
+            });
         }
         self.as_root(AccessOp::EnableAuth);
         let revision = self.machine.access().users["ann"].revision;
-        let login = AccessCommand::Login { user: name("ann"), revision, digest: digest("s"), from: String::new() };
+        let login = AccessCommand::Login {
+            user: name("ann"),
+            revision,
+            digest: digest("s"),
+            from: String::new(),
+        };
         self.apply(LogCommand::Access(login)).expect("a login");
         let id = CredentialId::from_digest(&digest("s"));
-        self.caller = Some(AuthenticatedCaller { authentication: Authentication::Credential(id), from: "10.0.0.9".into() });
+        self.caller = Some(AuthenticatedCaller {
+            authentication: Authentication::Credential(id),
+            from: "10.0.0.9".into(),
+        });
         id
     }
 
     fn configure(&mut self, site: SiteSpec) {
-        self.request(Operation::ApplySite { site, expected_version: None }).expect("applied");
+        self.request(Operation::ApplySite {
+            site,
+            expected_version: None,
+        })
+        .expect("applied");
     }
 
     fn deadline(&self) -> Timestamp {
@@ -124,10 +220,20 @@ impl Lab {
             unit: "A".into(),
             wait: true,
             before: Some(Value::F64(1.0)),
-            revision: self.machine.setpoint(&path(tag)).map_or(Revision(0), |setpoint| setpoint.revision),
+            revision: self
+                .machine
+                .setpoint(&path(tag))
+                .map_or(Revision(0), |setpoint| setpoint.revision),
         };
         let rows = tags.iter().map(row).collect();
-        RestoreRequest { id: CommandId([id; 16]), preset: name("night"), undoes: None, deadline: self.deadline(), rows, equal_rows: vec![] }
+        RestoreRequest {
+            id: CommandId([id; 16]),
+            preset: name("night"),
+            undoes: None,
+            deadline: self.deadline(),
+            rows,
+            equal_rows: vec![],
+        }
     }
 
     fn start(&mut self, id: u8, tags: &[&str]) -> Result<(), ErrorCode> {
@@ -136,26 +242,54 @@ impl Lab {
 
     fn set(&mut self, tag: &str) {
         let (id, value, deadline) = (CommandId([0xee; 16]), Value::F64(9.0), self.deadline());
-        let request = SetpointRequest { id, tag: path(tag), value, expected_revision: None, deadline, ramp_per_s: None };
-        self.request(Operation::Setpoint(request)).expect("a command");
+        let request = SetpointRequest {
+            id,
+            tag: path(tag),
+            value,
+            expected_revision: None,
+            deadline,
+            ramp_per_s: None,
+        };
+        self.request(Operation::Setpoint(request))
+            .expect("a command");
     }
 
     fn command_of(&self, tag: &str) -> CommandId {
-        self.machine.setpoint(&path(tag)).expect("a setpoint").command_id
+        self.machine
+            .setpoint(&path(tag))
+            .expect("a setpoint")
+            .command_id
     }
 
     /// Reports a state of the latest command to a tag.
     fn report(&mut self, tag: &str, state: CommandState) {
         let (id, epoch) = (self.command_of(tag), self.machine.ownership("hall").epoch);
-        let report =
-            CommandReport { id, epoch, state, time: self.now, error: None, probe_before: None, output: String::new(), assignments: vec![] };
-        self.apply(LogCommand::ReportCommands { node: NODE, reports: vec![report] }).expect("a report");
+        let report = CommandReport {
+            id,
+            epoch,
+            state,
+            time: self.now,
+            error: None,
+            probe_before: None,
+            output: String::new(),
+            assignments: vec![],
+        };
+        self.apply(LogCommand::ReportCommands {
+            node: NODE,
+            reports: vec![report],
+        })
+        .expect("a report");
     }
 
     /// Returns the tags of all commands, oldest first.
     fn commanded(&self) -> Vec<String> {
-        let entries = self.machine.audit().filter(|entry| entry.action == "setpoint" && entry.refused.is_none());
-        entries.map(|entry| entry.target.trim_start_matches("hall/psu/").to_owned()).collect()
+        let entries = self
+            .machine
+            .audit()
+            .filter(|entry| entry.action == "setpoint" && entry.refused.is_none());
+        entries
+            .map(|entry| entry.target.trim_start_matches("hall/psu/").to_owned())
+            .collect()
     }
 
     fn last(&self) -> Arc<Restore> {
@@ -163,11 +297,16 @@ impl Lab {
     }
 
     fn outcome(&self) -> (RestoreState, Option<ErrorCode>) {
-        (self.last().state, self.last().error.as_ref().map(|error| error.0))
+        (
+            self.last().state,
+            self.last().error.as_ref().map(|error| error.0),
+        )
     }
 
     fn has_alarm(&self) -> bool {
-        self.machine.alarm(&failure_alarm()).is_some_and(|alarm| alarm.condition.is_active())
+        self.machine
+            .alarm(&failure_alarm())
+            .is_some_and(|alarm| alarm.condition.is_active())
     }
 }
 
@@ -180,17 +319,34 @@ fn each_row_is_submitted_once_after_the_previous_one_is_verified() {
     let mut lab = Lab::new();
     let request = lab.plan(1, &["c", "a", "b"]);
     for (number, tag) in ["c", "a", "b"].into_iter().enumerate() {
-        lab.request(Operation::StartRestore(request.clone())).expect("a start or its retry");
+        lab.request(Operation::StartRestore(request.clone()))
+            .expect("a start or its retry");
         lab.report(tag, CommandState::Written);
         assert_eq!(lab.commanded(), ["c", "a", "b"][..=number]);
-        assert_eq!((lab.command_of(tag), lab.last().state), (request.command_id(number), RestoreState::Running));
+        assert_eq!(
+            (lab.command_of(tag), lab.last().state),
+            (request.command_id(number), RestoreState::Running)
+        );
         lab.report(tag, CommandState::Verified);
     }
-    lab.request(Operation::StartRestore(request)).expect("a late retry");
-    assert_eq!((lab.outcome(), lab.commanded().len(), lab.has_alarm()), ((RestoreState::Done, None), 3, false));
+    lab.request(Operation::StartRestore(request))
+        .expect("a late retry");
+    assert_eq!(
+        (lab.outcome(), lab.commanded().len(), lab.has_alarm()),
+        ((RestoreState::Done, None), 3, false)
+    );
     let setpoint = lab.machine.setpoint(&path("b")).expect("a setpoint");
-    assert_eq!((setpoint.actor.as_str(), setpoint.reason.as_str()), ("ann", "preset night: evening"));
-    assert_eq!(lab.machine.audit().filter(|entry| entry.action == "preset").count(), 2);
+    assert_eq!(
+        (setpoint.actor.as_str(), setpoint.reason.as_str()),
+        ("ann", "preset night: evening")
+    );
+    assert_eq!(
+        lab.machine
+            .audit()
+            .filter(|entry| entry.action == "preset")
+            .count(),
+        2
+    );
 }
 
 #[test]
@@ -198,12 +354,20 @@ fn row_without_waiting_overlaps_the_next_and_its_failure_still_stops_the_restore
     let mut lab = Lab::new();
     let mut request = lab.plan(1, &["a", "b", "c"]);
     request.rows[0].wait = false;
-    lab.request(Operation::StartRestore(request)).expect("a start");
+    lab.request(Operation::StartRestore(request))
+        .expect("a start");
     assert_eq!(lab.commanded(), ["a", "b"]);
     lab.report("a", CommandState::VerifyFailed);
     lab.report("b", CommandState::Verified);
-    assert_eq!((lab.outcome(), lab.commanded().len()), ((RestoreState::Failed, Some(ErrorCode::VerifyFailed)), 2));
-    assert_eq!(lab.last().results[1].state, CommandState::Verified, "a command in progress is followed to its end");
+    assert_eq!(
+        (lab.outcome(), lab.commanded().len()),
+        ((RestoreState::Failed, Some(ErrorCode::VerifyFailed)), 2)
+    );
+    assert_eq!(
+        lab.last().results[1].state,
+        CommandState::Verified,
+        "a command in progress is followed to its end"
+    );
 }
 
 #[test]
@@ -213,7 +377,10 @@ fn any_refused_row_rejects_the_start_and_nothing_is_written() {
         (|row| row.unit = "mA".into(), ErrorCode::WrongUnit),
         (|row| row.tag = path("gone"), ErrorCode::UnknownTag),
         (|row| row.tag = path("a"), ErrorCode::BadRequest),
-        (|row| row.revision = Revision(7), ErrorCode::RevisionConflict),
+        (
+            |row| row.revision = Revision(7),
+            ErrorCode::RevisionConflict,
+        ),
     ];
     let mut lab = Lab::new();
     for (change, code) in changes {
@@ -221,22 +388,48 @@ fn any_refused_row_rejects_the_start_and_nothing_is_written() {
         change(&mut request.rows[1]);
         assert_eq!(lab.request(Operation::StartRestore(request)), Err(code));
     }
-    let late = RestoreRequest { deadline: lab.now, ..lab.plan(1, &["a"]) };
-    assert_eq!(lab.request(Operation::StartRestore(late)), Err(ErrorCode::Expired));
+    let late = RestoreRequest {
+        deadline: lab.now,
+        ..lab.plan(1, &["a"])
+    };
+    assert_eq!(
+        lab.request(Operation::StartRestore(late)),
+        Err(ErrorCode::Expired)
+    );
     assert_eq!(lab.start(1, &[]), Err(ErrorCode::BadRequest));
     assert!(lab.commanded().is_empty() && lab.machine.restores().is_empty());
-    assert_eq!(Lab::at_level(FeatureLevel::Two).start(1, &["a"]), Err(ErrorCode::LevelNeeded));
+    assert_eq!(
+        Lab::at_level(FeatureLevel::Two).start(1, &["a"]),
+        Err(ErrorCode::LevelNeeded)
+    );
 }
 
 #[test]
 fn first_failure_stops_the_restore_and_raises_an_alarm_until_it_is_acknowledged() {
-    for state in [CommandState::Failed, CommandState::VerifyFailed, CommandState::Expired, CommandState::Unknown] {
+    for state in [
+        CommandState::Failed,
+        CommandState::VerifyFailed,
+        CommandState::Expired,
+        CommandState::Unknown,
+    ] {
         let mut lab = Lab::new();
         lab.start(1, &["a", "b"]).expect("a start");
         lab.report("a", state);
-        assert_eq!((lab.last().state, lab.commanded().len(), lab.has_alarm()), (RestoreState::Failed, 1, true), "{state}");
-        let occurrence = lab.machine.alarm(&failure_alarm()).expect("an alarm").occurrence;
-        lab.request(Operation::Alarm(failure_alarm(), AlarmOp::Acknowledge { occurrence })).expect("acknowledged");
+        assert_eq!(
+            (lab.last().state, lab.commanded().len(), lab.has_alarm()),
+            (RestoreState::Failed, 1, true),
+            "{state}"
+        );
+        let occurrence = lab
+            .machine
+            .alarm(&failure_alarm())
+            .expect("an alarm")
+            .occurrence;
+        lab.request(Operation::Alarm(
+            failure_alarm(),
+            AlarmOp::Acknowledge { occurrence },
+        ))
+        .expect("acknowledged");
         assert!(!lab.has_alarm());
         lab.start(2, &["a", "b"]).expect("a second start");
         lab.report("a", state);
@@ -250,16 +443,44 @@ fn changes_during_a_restore_stop_it_before_they_are_overwritten() {
         (|lab| lab.set("a"), ErrorCode::Superseded),
         (|lab| lab.set("b"), ErrorCode::RevisionConflict),
         (|lab| lab.configure(site(|_| None)), ErrorCode::UnknownTag),
-        (|lab| lab.configure(site(|spec| Some(TagSpec { unit: "kA".into(), ..spec }))), ErrorCode::WrongUnit),
-        (|lab| lab.configure(site(|spec| Some(TagSpec { limits: Some(Limits { min: 0.0, max: 2.0 }), ..spec }))), ErrorCode::OutOfLimits),
+        (
+            |lab| {
+                lab.configure(site(|spec| {
+                    Some(TagSpec {
+                        unit: "kA".into(),
+                        ..spec
+                    })
+                }))
+            },
+            ErrorCode::WrongUnit,
+        ),
+        (
+            |lab| {
+                lab.configure(site(|spec| {
+                    Some(TagSpec {
+                        limits: Some(Limits { min: 0.0, max: 2.0 }),
+                        ..spec
+                    })
+                }))
+            },
+            ErrorCode::OutOfLimits,
+        ),
     ];
     for (event, code) in events {
         let mut lab = Lab::new();
         lab.start(1, &["a", "b", "c"]).expect("a start");
         event(&mut lab);
         lab.report("a", CommandState::Verified);
-        assert_eq!((lab.outcome(), lab.has_alarm()), ((RestoreState::Failed, Some(code)), true));
-        assert!(lab.machine.setpoint(&path("b")).is_none_or(|setpoint| setpoint.value == Value::F64(9.0)), "{code}");
+        assert_eq!(
+            (lab.outcome(), lab.has_alarm()),
+            ((RestoreState::Failed, Some(code)), true)
+        );
+        assert!(
+            lab.machine
+                .setpoint(&path("b"))
+                .is_none_or(|setpoint| setpoint.value == Value::F64(9.0)),
+            "{code}"
+        );
         assert!(lab.machine.setpoint(&path("c")).is_none(), "{code}");
     }
 }
@@ -271,23 +492,58 @@ fn restore_waits_for_a_held_ramp_and_outlasts_the_idle_login() {
     lab.start(1, &["ramped", "a"]).expect("a start");
     lab.report("ramped", CommandState::Dispatched);
     for op in [RampOp::Pause, RampOp::Resume] {
-        lab.request(Operation::Ramp { tag: path("ramped"), op }).expect("steered");
-        assert_eq!((lab.last().state, lab.commanded().len()), (RestoreState::Running, 1));
+        lab.request(Operation::Ramp {
+            tag: path("ramped"),
+            op,
+        })
+        .expect("steered");
+        assert_eq!(
+            (lab.last().state, lab.commanded().len()),
+            (RestoreState::Running, 1)
+        );
     }
     lab.now = lab.now.saturating_add(Duration::from_secs(13 * 3_600));
     lab.report("ramped", CommandState::Verified);
-    let command = lab.machine.command(&lab.command_of("a")).expect("a command");
+    let command = lab
+        .machine
+        .command(&lab.command_of("a"))
+        .expect("a command");
     assert!(command.state() == CommandState::Committed && command.deadline > lab.now);
-    let entry = lab.machine.audit().find(|entry| entry.command_id == Some(command.id)).expect("an audit entry");
-    assert_eq!([entry.actor.as_str(), entry.auth_method.as_str(), entry.from.as_str()], ["ann", "password", "10.0.0.9"]);
+    let entry = lab
+        .machine
+        .audit()
+        .find(|entry| entry.command_id == Some(command.id))
+        .expect("an audit entry");
+    assert_eq!(
+        [
+            entry.actor.as_str(),
+            entry.auth_method.as_str(),
+            entry.from.as_str()
+        ],
+        ["ann", "password", "10.0.0.9"]
+    );
 }
 
 #[test]
 fn each_row_is_authorized_again() {
     let events: [(fn(CredentialId) -> AccessOp, u64, ErrorCode); 3] = [
         (|id| AccessOp::Revoke { id }, 0, ErrorCode::TokenEnded),
-        (|_| AccessOp::SetDisabled { name: name("ann"), disabled: true }, 3_600, ErrorCode::TokenEnded),
-        (|_| AccessOp::SetGrants { name: name("ann"), grants: vec![Role::Viewer.into()] }, 0, ErrorCode::Forbidden),
+        (
+            |_| AccessOp::SetDisabled {
+                name: name("ann"),
+                disabled: true,
+            },
+            3_600,
+            ErrorCode::TokenEnded,
+        ),
+        (
+            |_| AccessOp::SetGrants {
+                name: name("ann"),
+                grants: vec![Role::Viewer.into()],
+            },
+            0,
+            ErrorCode::Forbidden,
+        ),
     ];
     for (event, after_s, code) in events {
         let mut lab = Lab::new();
@@ -296,13 +552,20 @@ fn each_row_is_authorized_again() {
         lab.now = lab.now.saturating_add(Duration::from_secs(after_s));
         lab.as_root(event(id));
         lab.report("a", CommandState::Verified);
-        assert_eq!((lab.outcome(), lab.commanded().len()), ((RestoreState::Failed, Some(code)), 1));
+        assert_eq!(
+            (lab.outcome(), lab.commanded().len()),
+            ((RestoreState::Failed, Some(code)), 1)
+        );
     }
     let mut lab = Lab::new();
-    lab.start(1, &["a", "b"]).expect("a start without authentication");
+    lab.start(1, &["a", "b"])
+        .expect("a start without authentication");
     lab.log_in();
     lab.report("a", CommandState::Verified);
-    assert_eq!(lab.outcome(), (RestoreState::Failed, Some(ErrorCode::ProofNeeded)));
+    assert_eq!(
+        lab.outcome(),
+        (RestoreState::Failed, Some(ErrorCode::ProofNeeded))
+    );
 }
 
 #[test]
@@ -321,16 +584,40 @@ fn cancel_stops_the_ramp_and_starts_no_further_row() {
     lab.start(1, &["ramped", "a"]).expect("a start");
     lab.report("ramped", CommandState::Dispatched);
     for _retry in 0..2 {
-        lab.request(Operation::CancelRestore { id: CommandId([1; 16]) }).expect("cancelled");
+        lab.request(Operation::CancelRestore {
+            id: CommandId([1; 16]),
+        })
+        .expect("cancelled");
     }
-    assert_eq!(lab.machine.ramp(&path("ramped")).map(|ramp| ramp.state), Some(RampState::Stopping));
-    let (epoch, command) = (lab.machine.ownership("hall").epoch, lab.command_of("ramped"));
+    assert_eq!(
+        lab.machine.ramp(&path("ramped")).map(|ramp| ramp.state),
+        Some(RampState::Stopping)
+    );
+    let (epoch, command) = (
+        lab.machine.ownership("hall").epoch,
+        lab.command_of("ramped"),
+    );
     let progress = RampProgress::Stopped(Some(Value::F64(2.5)));
-    let stopped = OperateCommand::ReportRamp { node: NODE, segment: "hall".into(), epoch, tag: path("ramped"), command, progress };
+    let stopped = OperateCommand::ReportRamp {
+        node: NODE,
+        segment: "hall".into(),
+        epoch,
+        tag: path("ramped"),
+        command,
+        progress,
+    };
     lab.apply(LogCommand::Operate(stopped)).expect("a report");
-    assert_eq!((lab.last().state, lab.last().is_active(), lab.has_alarm()), (RestoreState::Cancelled, false, false));
+    assert_eq!(
+        (lab.last().state, lab.last().is_active(), lab.has_alarm()),
+        (RestoreState::Cancelled, false, false)
+    );
     assert_eq!(lab.commanded(), ["ramped"]);
-    assert_eq!(lab.request(Operation::CancelRestore { id: CommandId([2; 16]) }), Err(ErrorCode::UnknownRestore));
+    assert_eq!(
+        lab.request(Operation::CancelRestore {
+            id: CommandId([2; 16])
+        }),
+        Err(ErrorCode::UnknownRestore)
+    );
 }
 
 #[test]
@@ -338,10 +625,23 @@ fn restore_does_not_continue_in_a_recovered_site() {
     for source in [RecoverySource::Backup, RecoverySource::Log] {
         let mut lab = Lab::new();
         lab.start(1, &["a", "b"]).expect("a start");
-        let recovery = Recovery { source, site_id: [2; 16], node: node(), level: FeatureLevel::Three, actor: "ann".into() };
+        let recovery = Recovery {
+            source,
+            site_id: [2; 16],
+            node: node(),
+            level: FeatureLevel::Three,
+            actor: "ann".into(),
+        };
         lab.machine.recover(lab.stamp(), recovery, None);
-        assert_eq!((lab.last().state, lab.commanded().len(), lab.has_alarm()), (RestoreState::Failed, 1, true));
-        assert_eq!(lab.last().is_active(), source == RecoverySource::Log, "only a recent log keeps its commands");
+        assert_eq!(
+            (lab.last().state, lab.commanded().len(), lab.has_alarm()),
+            (RestoreState::Failed, 1, true)
+        );
+        assert_eq!(
+            lab.last().is_active(),
+            source == RecoverySource::Log,
+            "only a recent log keeps its commands"
+        );
     }
 }
 
@@ -354,26 +654,58 @@ fn old_restores_are_evicted_and_their_ids_stay_unusable() {
         lab.report("a", CommandState::Verified);
     }
     assert_eq!(lab.machine.restores().len(), RESTORES_MAX);
-    assert!(lab.machine.find_restore(&CommandId([100; 16])).is_some(), "a running restore is never evicted");
+    assert!(
+        lab.machine.find_restore(&CommandId([100; 16])).is_some(),
+        "a running restore is never evicted"
+    );
     assert_eq!(lab.start(1, &["a"]), Err(ErrorCode::CommandIdReused));
 }
 
 #[test]
 fn changing_a_row_of_a_preset_needs_operate_on_its_tag_from_level_four() {
     let save = |lab: &mut Lab, rows: &[(&str, u8)]| {
-        let lines: Vec<String> = rows.iter().map(|(tag, value)| format!("  {{ tag = \"{tag}\", value = {value} }},\n")).collect();
-        let content = (!rows.is_empty()).then(|| Content { text: format!("rows = [\n{}]\n", lines.concat()).into(), ..Content::default() });
+        let lines: Vec<String> = rows
+            .iter()
+            .map(|(tag, value)| format!("  {{ tag = \"{tag}\", value = {value} }},\n"))
+            .collect();
+        let content = (!rows.is_empty()).then(|| Content {
+            text: format!("rows = [\n{}]\n", lines.concat()).into(),
+            ..Content::default()
+        });
         let (kind, new_images) = (DocumentKind::Preset, Images::new());
-        lab.request(Operation::ChangeDocument(DocumentChange { kind, name: "night".into(), expected_revision: None, content, new_images }))
+        lab.request(Operation::ChangeDocument(DocumentChange {
+            kind,
+            name: "night".into(),
+            expected_revision: None,
+            content,
+            new_images,
+        }))
     };
-    let (own, heater, gas) = (("hall/psu/a", 1), ("yard/oven/heater", 20), ("yard/oven/gas", 0));
-    for (level, expected) in [(FeatureLevel::Three, Ok(())), (FeatureLevel::Four, Err(ErrorCode::Forbidden))] {
+    let (own, heater, gas) = (
+        ("hall/psu/a", 1),
+        ("yard/oven/heater", 20),
+        ("yard/oven/gas", 0),
+    );
+    for (level, expected) in [
+        (FeatureLevel::Three, Ok(())),
+        (FeatureLevel::Four, Err(ErrorCode::Forbidden)),
+    ] {
         let mut lab = Lab::at_level(level);
         lab.log_in();
-        save(&mut lab, &[heater, gas, ("hall/removed/a", 1)]).expect("an operator of the whole site");
-        lab.as_root(AccessOp::SetGrants { name: name("ann"), grants: vec![Grant::parse("operator@segment/hall").expect("a grant")] });
+        save(&mut lab, &[heater, gas, ("hall/removed/a", 1)])
+            .expect("an operator of the whole site");
+        lab.as_root(AccessOp::SetGrants {
+            name: name("ann"),
+            grants: vec![Grant::parse("operator@segment/hall").expect("a grant")],
+        });
         assert_eq!(save(&mut lab, &[heater, own, gas]), Ok(()));
-        for rows in [vec![(heater.0, 90), gas], vec![gas, heater], vec![heater], vec![heater, gas, ("yard/oven/fan", 1)], vec![]] {
+        for rows in [
+            vec![(heater.0, 90), gas],
+            vec![gas, heater],
+            vec![heater],
+            vec![heater, gas, ("yard/oven/fan", 1)],
+            vec![],
+        ] {
             assert_eq!(save(&mut lab, &rows), expected, "{rows:?}");
         }
     }

@@ -1,19 +1,32 @@
-//! Tests the records of runs and the queues of programs, with every event that can happen while a run waits or is in progress.
+//! Tests the records of runs and the queues of programs, with every event that can happen while a
+//! run waits or is in progress.
 
-use labkeeper_machine::access::{AccessCommand, AccessOp, AuthenticatedCaller, Authentication, digest};
+use labkeeper_machine::access::{
+    AccessCommand, AccessOp, AuthenticatedCaller, Authentication, digest,
+};
 use labkeeper_machine::cluster::keys::KeyCommand;
-use labkeeper_machine::run_records::RunState::{Cancelled, Done, Failed, Queued, Running, Starting, Stopped};
+use labkeeper_machine::run_records::RunState::{
+    Cancelled, Done, Failed, Queued, Running, Starting, Stopped,
+};
 use labkeeper_machine::run_records::{
-    Parameter, Parameters, RUN_RECORDS_MAX, RunEdit, RunOp, RunQueue, RunRecord, RunRecords, RunReport, RunStart, RunState,
+    Parameter, Parameters, RUN_RECORDS_MAX, RunEdit, RunOp, RunQueue, RunRecord, RunRecords,
+    RunReport, RunStart, RunState,
 };
 use labkeeper_machine::runs::{RunAppend, RunEnd};
 use labkeeper_machine::{
-    CommandReport, ControlOp, Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, ReconcileOutcome, Recovery,
-    RecoverySource, RequestOrigin, SelectionRequest, SetpointRequest,
+    CommandReport, ControlOp, Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo,
+    Operation, ReconcileOutcome, Recovery, RecoverySource, RequestOrigin, SelectionRequest,
+    SetpointRequest,
 };
 use labkeeper_model::access::{CredentialId, Grant, Role};
-use labkeeper_model::site::{Access, DeviceSpec, DriverKind, Limits, PythonOptions, SegmentSpec, SiteSpec, Source, TagSpec, ValueType};
-use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Scope, SessionId, TagPath, Timestamp, Value};
+use labkeeper_model::site::{
+    Access, DeviceSpec, DriverKind, Limits, PythonOptions, SegmentSpec, SiteSpec, Source, TagSpec,
+    ValueType,
+};
+use labkeeper_model::{
+    AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Scope, SessionId,
+    TagPath, Timestamp, Value,
+};
 use proptest::prelude::*;
 use std::time::Duration;
 
@@ -29,11 +42,26 @@ fn path(tag: &str) -> TagPath {
 
 /// Returns a site with the program `anneal`, after `change` has been applied to it.
 fn site(change: impl FnOnce(&mut DeviceSpec)) -> SiteSpec {
-    let tag = |value_type, access| TagSpec { source: Source::Method { is_pushed: false }, value_type, access, ..TagSpec::default() };
-    let top = TagSpec { unit: "degC".into(), limits: Some(Limits { min: 0.0, max: 500.0 }), ..tag(ValueType::F64, Access::ReadWrite) };
+    let tag = |value_type, access| TagSpec {
+        source: Source::Method { is_pushed: false },
+        value_type,
+        access,
+        ..TagSpec::default()
+    };
+    let top = TagSpec {
+        unit: "degC".into(),
+        limits: Some(Limits {
+            min: 0.0,
+            max: 500.0,
+        }),
+        ..tag(ValueType::F64, Access::ReadWrite)
+    };
     let tags = [
         (name("running"), tag(ValueType::Bool, Access::ReadWrite)),
-        (name("progress"), tag(ValueType::Text(250), Access::ReadWrite)),
+        (
+            name("progress"),
+            tag(ValueType::Text(250), Access::ReadWrite),
+        ),
         (name("step"), tag(ValueType::Text(250), Access::Read)),
         (name("run_record"), tag(ValueType::I64, Access::Read)),
         (name("top"), top),
@@ -43,13 +71,24 @@ fn site(change: impl FnOnce(&mut DeviceSpec)) -> SiteSpec {
         segment: name("hall"),
         driver: DriverKind::Python,
         address: PythonOptions::placeholder_address(&name("anneal")),
-        python: Some(PythonOptions { code: "anneal 1.0".into(), digest, class: "Anneal".into(), ..PythonOptions::default() }),
+        python: Some(PythonOptions {
+            code: "anneal 1.0".into(),
+            digest,
+            class: "Anneal".into(),
+            ..PythonOptions::default()
+        }),
         tags: tags.into(),
         ..DeviceSpec::default()
     };
     change(&mut program);
-    let segments = ["hall", "cryo"].map(|segment| (name(segment), SegmentSpec::default())).into();
-    SiteSpec { segments, devices: [(name("anneal"), program)].into(), ..SiteSpec::default() }
+    let segments = ["hall", "cryo"]
+        .map(|segment| (name(segment), SegmentSpec::default()))
+        .into();
+    SiteSpec {
+        segments,
+        devices: [(name("anneal"), program)].into(),
+        ..SiteSpec::default()
+    }
 }
 
 fn site_with_tag(tag: &str, change: impl FnOnce(&mut TagSpec)) -> SiteSpec {
@@ -59,24 +98,58 @@ fn site_with_tag(tag: &str, change: impl FnOnce(&mut TagSpec)) -> SiteSpec {
 fn node() -> NodeInfo {
     let (grpc, http) = ("host:1".into(), "http://host:2".into());
     let driver_digests = ["0".repeat(PythonOptions::DIGEST_LEN)].into();
-    NodeInfo { name: name("a"), instance: [1; 16], grpc, http, reach: vec!["*".into()], driver_digests }
+    NodeInfo {
+        name: name("a"),
+        instance: [1; 16],
+        grpc,
+        http,
+        reach: vec!["*".into()],
+        driver_digests,
+    }
 }
 
 fn top(value: f64) -> Parameters {
-    [("top".to_owned(), Parameter { value: Value::F64(value), unit: String::new() })].into()
+    [(
+        "top".to_owned(),
+        Parameter {
+            value: Value::F64(value),
+            unit: String::new(),
+        },
+    )]
+    .into()
 }
 
 fn request(key: u8, queue: bool) -> RunStart {
     let (request_id, program) = (CommandId([key; 16]), Some(name("anneal")));
-    RunStart { request_id, program, label: format!("sample {key}"), parameters: top(100.0), queue, segment: None, code: String::new() }
+    RunStart {
+        request_id,
+        program,
+        label: format!("sample {key}"),
+        parameters: top(100.0),
+        queue,
+        segment: None,
+        code: String::new(),
+    }
 }
 
 fn report(id: u64, end: Option<RunState>) -> RunOp {
-    RunOp::Report(RunReport { id, rows: 3, parameters: Parameters::new(), warning: String::new(), end, message: String::new() })
+    RunOp::Report(RunReport {
+        id,
+        rows: 3,
+        parameters: Parameters::new(),
+        warning: String::new(),
+        end,
+        message: String::new(),
+    })
 }
 
 fn edit(id: u64) -> RunEdit {
-    RunEdit { id, label: None, parameters: Parameters::new(), position: 0 }
+    RunEdit {
+        id,
+        label: None,
+        parameters: Parameters::new(),
+        position: 0,
+    }
 }
 
 struct Lab {
@@ -92,10 +165,25 @@ impl Lab {
     }
 
     fn at_level(level: FeatureLevel) -> Self {
-        let mut lab = Self { machine: Machine::new(), now: Timestamp::from_millis(1_000_000), actor: "ann", caller: None };
-        lab.apply(LogCommand::InitializeSite { level, site_id: [1; 16], node: node() }).expect("initialized");
+        let mut lab = Self {
+            machine: Machine::new(),
+            now: Timestamp::from_millis(1_000_000),
+            actor: "ann",
+            caller: None,
+        };
+        lab.apply(LogCommand::InitializeSite {
+            level,
+            site_id: [1; 16],
+            node: node(),
+        })
+        .expect("initialized");
         lab.configure(site(|_| ()));
-        lab.apply(LogCommand::OpenSession { node: NodeId(1), after: SessionId(0), terms: LeaseTerms::default() }).expect("a session");
+        lab.apply(LogCommand::OpenSession {
+            node: NodeId(1),
+            after: SessionId(0),
+            terms: LeaseTerms::default(),
+        })
+        .expect("a session");
         lab
     }
 
@@ -111,7 +199,8 @@ impl Lab {
         self.open().expect("a journal");
     }
 
-    /// Applies a command to a state machine that was just loaded from a snapshot, as that of a new leader may be.
+    /// Applies a command to a state machine that was just loaded from a snapshot, as that of a new
+    /// leader may be.
     fn apply(&mut self, command: LogCommand) -> Result<(), ErrorCode> {
         self.machine = Machine::restore(self.machine.dump());
         self.now = self.now.saturating_add(Duration::from_millis(1));
@@ -121,12 +210,21 @@ impl Lab {
     }
 
     fn stamp(&self) -> EntryStamp {
-        EntryStamp { index: self.machine.applied() + 1, time: self.now, term: 1 }
+        EntryStamp {
+            index: self.machine.applied() + 1,
+            time: self.now,
+            term: 1,
+        }
     }
 
     fn request(&mut self, operation: Operation) -> Result<(), ErrorCode> {
-        let command = operation.into_command(RequestOrigin::new(self.actor, "why").with_client("test"));
-        self.apply(if let Some(caller) = self.caller.clone() { command.with_caller(caller) } else { command })
+        let command =
+            operation.into_command(RequestOrigin::new(self.actor, "why").with_client("test"));
+        self.apply(if let Some(caller) = self.caller.clone() {
+            command.with_caller(caller)
+        } else {
+            command
+        })
     }
 
     fn run(&mut self, op: RunOp) -> Result<(), ErrorCode> {
@@ -134,11 +232,18 @@ impl Lab {
     }
 
     fn resume(&mut self) -> Result<(), ErrorCode> {
-        self.run(RunOp::SetPaused { program: name("anneal"), paused: false })
+        self.run(RunOp::SetPaused {
+            program: name("anneal"),
+            paused: false,
+        })
     }
 
     fn configure(&mut self, site: SiteSpec) {
-        self.request(Operation::ApplySite { site, expected_version: None }).expect("applied");
+        self.request(Operation::ApplySite {
+            site,
+            expected_version: None,
+        })
+        .expect("applied");
     }
 
     fn set(&mut self, tag: &str, value: Value) -> Result<(), ErrorCode> {
@@ -152,41 +257,87 @@ impl Lab {
             deadline,
             ramp_per_s: None,
         }))?;
-        self.machine.command(&id).and_then(|command| Some(command.error.as_ref()?.0)).map_or(Ok(()), Err)
+        self.machine
+            .command(&id)
+            .and_then(|command| Some(command.error.as_ref()?.0))
+            .map_or(Ok(()), Err)
     }
 
     fn append(&mut self, run: String, end: Option<RunEnd>) -> Result<(), ErrorCode> {
-        let attempt = self.machine.program_run(&name("anneal")).map_or(0, |journal| journal.attempt) + 1;
-        let append = RunAppend { device: name("anneal"), run, attempt, writer: "w".into(), code: "v1".into(), step: None, end };
+        let attempt = self
+            .machine
+            .program_run(&name("anneal"))
+            .map_or(0, |journal| journal.attempt)
+            + 1;
+        let append = RunAppend {
+            device: name("anneal"),
+            run,
+            attempt,
+            writer: "w".into(),
+            code: "v1".into(),
+            step: None,
+            end,
+        };
         self.request(Operation::AppendRun(append))
     }
 
     /// Opens the journal of the latest `running` command, as the program does.
     fn open(&mut self) -> Result<(), ErrorCode> {
-        let start = self.machine.setpoint(&path("running")).map(|setpoint| setpoint.command_id.to_string());
+        let start = self
+            .machine
+            .setpoint(&path("running"))
+            .map(|setpoint| setpoint.command_id.to_string());
         self.append(start.unwrap_or_default(), None)
     }
 
     fn end(&mut self, state: &str) -> Result<(), ErrorCode> {
-        let run = self.machine.program_run(&name("anneal")).map(|journal| journal.id.clone());
-        self.append(run.unwrap_or_default(), Some(RunEnd { state: state.into(), ..RunEnd::default() }))
+        let run = self
+            .machine
+            .program_run(&name("anneal"))
+            .map(|journal| journal.id.clone());
+        self.append(
+            run.unwrap_or_default(),
+            Some(RunEnd {
+                state: state.into(),
+                ..RunEnd::default()
+            }),
+        )
     }
 
-    /// Reports that the latest `running` command has expired, as the owner does if the program's process is down.
+    /// Reports that the latest `running` command has expired, as the owner does if the program's
+    /// process is down.
     fn expire_start(&mut self) -> Result<(), ErrorCode> {
         self.report_start(CommandState::Expired)
     }
 
     fn report_start(&mut self, state: CommandState) -> Result<(), ErrorCode> {
-        let id = self.machine.setpoint(&path("running")).map_or(CommandId([0; 16]), |setpoint| setpoint.command_id);
+        let id = self
+            .machine
+            .setpoint(&path("running"))
+            .map_or(CommandId([0; 16]), |setpoint| setpoint.command_id);
         let epoch = self.machine.ownership("hall").epoch;
-        let report =
-            CommandReport { id, epoch, state, time: self.now, error: None, probe_before: None, output: String::new(), assignments: vec![] };
-        self.apply(LogCommand::ReportCommands { node: NodeId(1), reports: vec![report] })
+        let report = CommandReport {
+            id,
+            epoch,
+            state,
+            time: self.now,
+            error: None,
+            probe_before: None,
+            output: String::new(),
+            assignments: vec![],
+        };
+        self.apply(LogCommand::ReportCommands {
+            node: NodeId(1),
+            reports: vec![report],
+        })
     }
 
     fn states(&self) -> Vec<RunState> {
-        self.machine.run_records().iter().map(|record| record.state).collect()
+        self.machine
+            .run_records()
+            .iter()
+            .map(|record| record.state)
+            .collect()
     }
 
     fn record(&self, id: u64) -> &RunRecord {
@@ -194,7 +345,12 @@ impl Lab {
     }
 
     fn queue(&self) -> RunQueue {
-        self.machine.run_records().queues.get("anneal").cloned().unwrap_or_default()
+        self.machine
+            .run_records()
+            .queues
+            .get("anneal")
+            .cloned()
+            .unwrap_or_default()
     }
 
     fn pause(&self) -> String {
@@ -202,7 +358,9 @@ impl Lab {
     }
 
     fn has_alarm(&self, id: &str) -> bool {
-        self.machine.alarm(&AlarmId::parse(id).expect("an id")).is_some_and(|alarm| alarm.condition.is_active())
+        self.machine
+            .alarm(&AlarmId::parse(id).expect("an id"))
+            .is_some_and(|alarm| alarm.condition.is_active())
     }
 
     fn has_queue_alarm(&self) -> bool {
@@ -210,107 +368,254 @@ impl Lab {
     }
 
     fn as_root(&mut self, op: AccessOp) {
-        let root = AuthenticatedCaller { authentication: Authentication::Local("root@a".into()), from: String::new() };
-        self.apply(Operation::Access(op).into_command(RequestOrigin::default()).with_caller(root)).expect("root may do everything");
+        let root = AuthenticatedCaller {
+            authentication: Authentication::Local("root@a".into()),
+            from: String::new(),
+        };
+        self.apply(
+            Operation::Access(op)
+                .into_command(RequestOrigin::default())
+                .with_caller(root),
+        )
+        .expect("root may do everything");
     }
 
-    /// Turns authentication on. The operators ann and bob work in the hall, and cleo in the segment cryo.
+    /// Turns authentication on. The operators ann and bob work in the hall, and cleo in the segment
+    /// cryo.
     fn add_users(&mut self) {
-        self.apply(LogCommand::Keys(KeyCommand::Secure { authority: [1; 32], actor: String::new() })).expect("keys");
-        let operator = |segment: &str| Grant::parse(&format!("operator@segment/{segment}")).expect("a grant");
-        for (user, grant) in
-            [("ann", operator("hall")), ("bob", operator("hall")), ("cleo", operator("cryo")), ("boss", Role::Admin.into())]
-        {
-            self.as_root(AccessOp::AddUser { name: name(user), grants: vec![grant], password: Some("a hash".into()) });
+        self.apply(LogCommand::Keys(KeyCommand::Secure {
+            authority: [1; 32],
+            actor: String::new(),
+        }))
+        .expect("keys");
+        let operator =
+            |segment: &str| Grant::parse(&format!("operator@segment/{segment}")).expect("a grant");
+        for (user, grant) in [
+            ("ann", operator("hall")),
+            ("bob", operator("hall")),
+            ("cleo", operator("cryo")),
+            ("boss", Role::Admin.into()),
+        ] {
+            self.as_root(AccessOp::AddUser {
+                name: name(user),
+                grants: vec![grant],
+                password: Some("a hash".into()),
+            });
         }
         self.as_root(AccessOp::EnableAuth);
         for user in ["ann", "bob", "cleo"] {
             let revision = self.machine.access().users[user].revision;
-            self.apply(LogCommand::Access(AccessCommand::Login { user: name(user), revision, digest: digest(user), from: String::new() }))
-                .expect("a login");
+            self.apply(LogCommand::Access(AccessCommand::Login {
+                user: name(user),
+                revision,
+                digest: digest(user),
+                from: String::new(),
+            }))
+            .expect("a login");
         }
     }
 
     fn act_as(&mut self, user: &str) {
         let authentication = Authentication::Credential(CredentialId::from_digest(&digest(user)));
-        self.caller = Some(AuthenticatedCaller { authentication, from: String::new() });
+        self.caller = Some(AuthenticatedCaller {
+            authentication,
+            from: String::new(),
+        });
     }
 }
 
 #[test]
 fn queued_runs_start_in_their_edited_order_under_their_users() {
     let mut lab = Lab::busy();
-    assert_eq!(lab.run(RunOp::Start(request(4, false))), Err(ErrorCode::ProgramBusy));
+    assert_eq!(
+        lab.run(RunOp::Start(request(4, false))),
+        Err(ErrorCode::ProgramBusy)
+    );
     lab.actor = "bob";
-    lab.run(RunOp::Edit(RunEdit { parameters: top(300.0), position: 1, ..edit(3) })).expect("an edit");
-    assert_eq!(lab.run(RunOp::Edit(RunEdit { parameters: top(300.0), ..edit(1) })), Err(ErrorCode::RunStateConflict));
-    assert_eq!(lab.run(RunOp::Edit(RunEdit { parameters: top(501.0), ..edit(2) })), Err(ErrorCode::OutOfLimits));
+    lab.run(RunOp::Edit(RunEdit {
+        parameters: top(300.0),
+        position: 1,
+        ..edit(3)
+    }))
+    .expect("an edit");
+    assert_eq!(
+        lab.run(RunOp::Edit(RunEdit {
+            parameters: top(300.0),
+            ..edit(1)
+        })),
+        Err(ErrorCode::RunStateConflict)
+    );
+    assert_eq!(
+        lab.run(RunOp::Edit(RunEdit {
+            parameters: top(501.0),
+            ..edit(2)
+        })),
+        Err(ErrorCode::OutOfLimits)
+    );
     lab.actor = "program hall/anneal";
     lab.end("done").expect("an end");
     assert_eq!(lab.states(), [Done, Queued, Starting]);
     assert_eq!(
-        lab.machine.setpoint(&path("running")).map(|start| (start.command_id, start.actor.as_str())),
+        lab.machine
+            .setpoint(&path("running"))
+            .map(|start| (start.command_id, start.actor.as_str())),
         Some((CommandId([3; 16]), "bob"))
     );
-    assert_eq!(lab.record(3).parameters["top"], Parameter { value: Value::F64(300.0), unit: "degC".into() });
+    assert_eq!(
+        lab.record(3).parameters["top"],
+        Parameter {
+            value: Value::F64(300.0),
+            unit: "degC".into()
+        }
+    );
     lab.open().and_then(|()| lab.end("done")).expect("run 3");
-    assert_eq!((lab.states(), lab.record(3).code.as_str()), (vec![Done, Starting, Done], "v1"));
+    assert_eq!(
+        (lab.states(), lab.record(3).code.as_str()),
+        (vec![Done, Starting, Done], "v1")
+    );
 }
 
 #[test]
 fn retried_start_returns_its_run_even_after_an_edit_and_after_its_end() {
     let mut lab = Lab::busy();
-    lab.run(RunOp::Edit(RunEdit { label: Some("other".into()), ..edit(1) })).expect("an edit");
+    lab.run(RunOp::Edit(RunEdit {
+        label: Some("other".into()),
+        ..edit(1)
+    }))
+    .expect("an edit");
     lab.end("done").expect("an end");
     let before = lab.machine.run_records().clone();
     (1..=3).for_each(|key| lab.run(RunOp::Start(request(key, true))).expect("a retry"));
-    assert_eq!(lab.run(RunOp::Start(RunStart { parameters: top(1.0), ..request(1, true) })), Err(ErrorCode::CommandIdReused));
+    assert_eq!(
+        lab.run(RunOp::Start(RunStart {
+            parameters: top(1.0),
+            ..request(1, true)
+        })),
+        Err(ErrorCode::CommandIdReused)
+    );
     assert_eq!(lab.machine.run_records(), &before);
 }
 
 #[test]
 fn invalid_start_leaves_no_record() {
     let mut lab = Lab::new();
-    let text = |name: &str| [(name.to_owned(), Parameter { value: Value::Text("x".into()), unit: String::new() })].into();
+    let text = |name: &str| {
+        [(
+            name.to_owned(),
+            Parameter {
+                value: Value::Text("x".into()),
+                unit: String::new(),
+            },
+        )]
+        .into()
+    };
     for (start, code) in [
-        (RunStart { parameters: top(501.0), ..request(1, true) }, ErrorCode::OutOfLimits),
-        (RunStart { parameters: top(f64::NAN), ..request(1, true) }, ErrorCode::NotFinite),
-        (RunStart { parameters: text("top"), ..request(1, true) }, ErrorCode::WrongType),
-        (RunStart { parameters: text("progress"), ..request(1, true) }, ErrorCode::UnknownTag),
-        (RunStart { label: "x".repeat(201), ..request(1, true) }, ErrorCode::BadRequest),
-        (RunStart { program: Some(name("other")), ..request(1, true) }, ErrorCode::UnknownScope),
+        (
+            RunStart {
+                parameters: top(501.0),
+                ..request(1, true)
+            },
+            ErrorCode::OutOfLimits,
+        ),
+        (
+            RunStart {
+                parameters: top(f64::NAN),
+                ..request(1, true)
+            },
+            ErrorCode::NotFinite,
+        ),
+        (
+            RunStart {
+                parameters: text("top"),
+                ..request(1, true)
+            },
+            ErrorCode::WrongType,
+        ),
+        (
+            RunStart {
+                parameters: text("progress"),
+                ..request(1, true)
+            },
+            ErrorCode::UnknownTag,
+        ),
+        (
+            RunStart {
+                label: "x".repeat(201),
+                ..request(1, true)
+            },
+            ErrorCode::BadRequest,
+        ),
+        (
+            RunStart {
+                program: Some(name("other")),
+                ..request(1, true)
+            },
+            ErrorCode::UnknownScope,
+        ),
     ] {
         assert_eq!(lab.run(RunOp::Start(start)), Err(code));
     }
     lab.configure(site(|program| drop(program.tags.remove("run_record"))));
-    assert_eq!(lab.run(RunOp::Start(request(1, true))), Err(ErrorCode::UnknownTag), "an old runtime would ignore the parameters");
-    assert_eq!((lab.states(), lab.machine.setpoint(&path("running")).is_some()), (vec![], false));
+    assert_eq!(
+        lab.run(RunOp::Start(request(1, true))),
+        Err(ErrorCode::UnknownTag),
+        "an old runtime would ignore the parameters"
+    );
+    assert_eq!(
+        (
+            lab.states(),
+            lab.machine.setpoint(&path("running")).is_some()
+        ),
+        (vec![], false)
+    );
 }
 
 #[test]
 fn failure_and_stop_pause_the_queue_and_only_a_failure_raises_the_alarm() {
     let mut lab = Lab::busy();
     lab.end("failed").expect("an end");
-    assert_eq!((lab.states(), lab.pause().as_str(), lab.has_queue_alarm()), (vec![Failed, Queued, Queued], "run 1 has failed", true));
-    lab.run(RunOp::Start(request(4, false))).and_then(|()| lab.open()).and_then(|()| lab.end("done")).expect("a run outside the queue");
+    assert_eq!(
+        (lab.states(), lab.pause().as_str(), lab.has_queue_alarm()),
+        (vec![Failed, Queued, Queued], "run 1 has failed", true)
+    );
+    lab.run(RunOp::Start(request(4, false)))
+        .and_then(|()| lab.open())
+        .and_then(|()| lab.end("done"))
+        .expect("a run outside the queue");
     assert_eq!(lab.states(), [Failed, Queued, Queued, Done]);
     lab.resume().and_then(|()| lab.open()).expect("run 2");
     lab.run(RunOp::Stop { id: 2 }).expect("a stop");
-    assert_eq!(lab.machine.setpoint(&path("running")).map(|setpoint| setpoint.value.clone()), Some(Value::Bool(false)));
+    assert_eq!(
+        lab.machine
+            .setpoint(&path("running"))
+            .map(|setpoint| setpoint.value.clone()),
+        Some(Value::Bool(false))
+    );
     lab.end("stopped").expect("an end");
     assert_eq!(
         (lab.states(), lab.pause().as_str(), lab.has_queue_alarm()),
-        (vec![Failed, Stopped, Queued, Done], "ann has stopped a run", false)
+        (
+            vec![Failed, Stopped, Queued, Done],
+            "ann has stopped a run",
+            false
+        )
     );
 }
 
 #[test]
 fn stop_pauses_the_queue_even_if_the_run_finishes_first_but_not_for_a_later_start() {
     let mut lab = Lab::busy();
-    lab.set("running", Value::Bool(false)).and_then(|()| lab.end("done")).expect("a late stop");
+    lab.set("running", Value::Bool(false))
+        .and_then(|()| lab.end("done"))
+        .expect("a late stop");
     assert_eq!(lab.states(), [Done, Queued, Queued]);
-    lab.run(RunOp::Stop { id: 3 }).and_then(|()| lab.resume()).and_then(|()| lab.open()).expect("run 2");
-    lab.run(RunOp::Stop { id: 2 }).and_then(|()| lab.run(RunOp::Start(request(4, true)))).expect("a replacement");
+    lab.run(RunOp::Stop { id: 3 })
+        .and_then(|()| lab.resume())
+        .and_then(|()| lab.open())
+        .expect("run 2");
+    lab.run(RunOp::Stop { id: 2 })
+        .and_then(|()| lab.run(RunOp::Start(request(4, true))))
+        .expect("a replacement");
     lab.end("stopped").expect("an end");
     assert_eq!(lab.states(), [Done, Stopped, Cancelled, Starting]);
 }
@@ -319,58 +624,138 @@ fn stop_pauses_the_queue_even_if_the_run_finishes_first_but_not_for_a_later_star
 fn safe_value_that_ends_a_run_or_a_start_pauses_the_queue() {
     let mut lab = Lab::busy();
     lab.end("stopped").expect("an end without a user's stop");
-    assert_eq!((lab.states(), lab.has_queue_alarm()), (vec![Stopped, Queued, Queued], true));
+    assert_eq!(
+        (lab.states(), lab.has_queue_alarm()),
+        (vec![Stopped, Queued, Queued], true)
+    );
     assert!(lab.pause().contains("safe value"), "{}", lab.pause());
-    lab.resume().and_then(|()| lab.report_start(CommandState::Written)).expect("run 2");
-    let outcomes = vec![(path("running"), ReconcileOutcome::DrivenSafe { actual: Value::Bool(false) })];
+    lab.resume()
+        .and_then(|()| lab.report_start(CommandState::Written))
+        .expect("run 2");
+    let outcomes = vec![(
+        path("running"),
+        ReconcileOutcome::DrivenSafe {
+            actual: Value::Bool(false),
+        },
+    )];
     let epoch = lab.machine.ownership("hall").epoch;
-    lab.apply(LogCommand::ReportReconciled { node: NodeId(1), segment: "hall".into(), epoch, outcomes }).expect("a report");
-    assert_eq!((lab.states(), lab.has_queue_alarm(), lab.open()), (vec![Stopped, Failed, Queued], true, Err(ErrorCode::StaleRunWriter)));
+    lab.apply(LogCommand::ReportReconciled {
+        node: NodeId(1),
+        segment: "hall".into(),
+        epoch,
+        outcomes,
+    })
+    .expect("a report");
+    assert_eq!(
+        (lab.states(), lab.has_queue_alarm(), lab.open()),
+        (
+            vec![Stopped, Failed, Queued],
+            true,
+            Err(ErrorCode::StaleRunWriter)
+        )
+    );
 }
 
 #[test]
 fn start_that_is_stopped_or_never_delivered_cannot_begin_later() {
     let mut lab = Lab::busy();
-    lab.end("done").and_then(|()| lab.run(RunOp::Stop { id: 2 })).expect("a stop");
-    assert_eq!(lab.append(CommandId([2; 16]).to_string(), None), Err(ErrorCode::StaleRunWriter));
+    lab.end("done")
+        .and_then(|()| lab.run(RunOp::Stop { id: 2 }))
+        .expect("a stop");
+    assert_eq!(
+        lab.append(CommandId([2; 16]).to_string(), None),
+        Err(ErrorCode::StaleRunWriter)
+    );
     lab.resume().expect("run 3");
     lab.expire_start().expect("a report");
-    assert_eq!((lab.states(), lab.has_queue_alarm(), lab.open()), (vec![Done, Cancelled, Failed], true, Err(ErrorCode::StaleRunWriter)));
+    assert_eq!(
+        (lab.states(), lab.has_queue_alarm(), lab.open()),
+        (
+            vec![Done, Cancelled, Failed],
+            true,
+            Err(ErrorCode::StaleRunWriter)
+        )
+    );
 }
 
 #[test]
 fn start_through_the_tag_has_a_record_and_is_refused_during_a_run_with_other_parameters() {
     let mut lab = Lab::new();
-    lab.set("running", Value::Bool(true)).and_then(|()| lab.open()).expect("a run");
+    lab.set("running", Value::Bool(true))
+        .and_then(|()| lab.open())
+        .expect("a run");
     lab.actor = "bob";
-    lab.set("running", Value::Bool(true)).expect("the same start again");
-    lab.set("top", Value::F64(70.0)).expect("a value for the next run");
-    assert_eq!(lab.set("running", Value::Bool(true)), Err(ErrorCode::ProgramBusy));
+    lab.set("running", Value::Bool(true))
+        .expect("the same start again");
+    lab.set("top", Value::F64(70.0))
+        .expect("a value for the next run");
+    assert_eq!(
+        lab.set("running", Value::Bool(true)),
+        Err(ErrorCode::ProgramBusy)
+    );
     lab.end("done").expect("an end");
-    assert_eq!((lab.open(), lab.states(), lab.record(1).user.as_str()), (Err(ErrorCode::StaleRunWriter), vec![Done], "ann"));
-    lab.run(RunOp::Start(request(1, false))).expect("a start before the program has reset its tag");
-    assert_eq!(lab.set("running", Value::Bool(true)), Err(ErrorCode::ProgramBusy));
+    assert_eq!(
+        (lab.open(), lab.states(), lab.record(1).user.as_str()),
+        (Err(ErrorCode::StaleRunWriter), vec![Done], "ann")
+    );
+    lab.run(RunOp::Start(request(1, false)))
+        .expect("a start before the program has reset its tag");
+    assert_eq!(
+        lab.set("running", Value::Bool(true)),
+        Err(ErrorCode::ProgramBusy)
+    );
 }
 
 #[test]
 fn below_level_4_nothing_is_recorded_or_refused() {
     let mut lab = Lab::at_level(FeatureLevel::Three);
-    assert_eq!(lab.run(RunOp::Start(request(1, true))), Err(ErrorCode::LevelNeeded));
-    lab.set("running", Value::Bool(true)).and_then(|()| lab.open()).and_then(|()| lab.set("top", Value::F64(70.0))).expect("a run");
-    lab.set("running", Value::Bool(true)).and_then(|()| lab.end("failed")).expect("as in version 0.3");
+    assert_eq!(
+        lab.run(RunOp::Start(request(1, true))),
+        Err(ErrorCode::LevelNeeded)
+    );
+    lab.set("running", Value::Bool(true))
+        .and_then(|()| lab.open())
+        .and_then(|()| lab.set("top", Value::F64(70.0)))
+        .expect("a run");
+    lab.set("running", Value::Bool(true))
+        .and_then(|()| lab.end("failed"))
+        .expect("as in version 0.3");
     assert_eq!(lab.machine.run_records(), &RunRecords::default());
 }
 
 #[test]
 fn queued_run_is_checked_again_at_its_start_and_stays_queued_if_it_is_refused() {
-    let narrowed = site_with_tag("top", |top| top.limits = Some(Limits { min: 0.0, max: 50.0 }));
-    let take = Operation::Control(Scope::Device(name("anneal")), ControlOp::Take { duration: MINUTE });
-    let apply = |site| Operation::ApplySite { site, expected_version: None };
-    for (change, cause) in [(apply(narrowed), "50"), (apply(site_with_tag("top", |top| top.unit = "K".into())), "unit"), (take, "bob")] {
+    let narrowed = site_with_tag("top", |top| {
+        top.limits = Some(Limits {
+            min: 0.0,
+            max: 50.0,
+        })
+    });
+    let take = Operation::Control(
+        Scope::Device(name("anneal")),
+        ControlOp::Take { duration: MINUTE },
+    );
+    let apply = |site| Operation::ApplySite {
+        site,
+        expected_version: None,
+    };
+    for (change, cause) in [
+        (apply(narrowed), "50"),
+        (
+            apply(site_with_tag("top", |top| top.unit = "K".into())),
+            "unit",
+        ),
+        (take, "bob"),
+    ] {
         let mut lab = Lab::busy();
         lab.actor = "bob";
-        lab.request(change).and_then(|()| lab.end("done")).expect("an end");
-        assert_eq!((lab.states(), lab.has_queue_alarm()), (vec![Done, Queued, Queued], true));
+        lab.request(change)
+            .and_then(|()| lab.end("done"))
+            .expect("an end");
+        assert_eq!(
+            (lab.states(), lab.has_queue_alarm()),
+            (vec![Done, Queued, Queued], true)
+        );
         assert!(lab.pause().contains(cause), "{}", lab.pause());
     }
 }
@@ -378,30 +763,58 @@ fn queued_run_is_checked_again_at_its_start_and_stays_queued_if_it_is_refused() 
 #[test]
 fn control_lock_guards_the_queue_but_anyone_may_pause_it() {
     let mut lab = Lab::busy();
-    lab.request(Operation::Control(Scope::Device(name("anneal")), ControlOp::Take { duration: MINUTE })).expect("control");
+    lab.request(Operation::Control(
+        Scope::Device(name("anneal")),
+        ControlOp::Take { duration: MINUTE },
+    ))
+    .expect("control");
     lab.actor = "bob";
-    for op in
-        [RunOp::Start(request(4, true)), RunOp::Stop { id: 2 }, RunOp::Stop { id: 1 }, RunOp::Edit(RunEdit { position: 1, ..edit(3) })]
-    {
+    for op in [
+        RunOp::Start(request(4, true)),
+        RunOp::Stop { id: 2 },
+        RunOp::Stop { id: 1 },
+        RunOp::Edit(RunEdit {
+            position: 1,
+            ..edit(3)
+        }),
+    ] {
         assert_eq!(lab.run(op), Err(ErrorCode::ControlTaken));
     }
-    lab.run(RunOp::SetPaused { program: name("anneal"), paused: true }).expect("a pause");
+    lab.run(RunOp::SetPaused {
+        program: name("anneal"),
+        paused: true,
+    })
+    .expect("a pause");
     assert_eq!(lab.resume(), Err(ErrorCode::ControlTaken));
 }
 
 #[test]
 fn start_needs_the_selection_and_the_second_person_that_the_tag_needs() {
     let mut lab = Lab::new();
-    lab.configure(site_with_tag("running", |running| (running.select, running.two_person) = (Some(MINUTE), true)));
+    lab.configure(site_with_tag("running", |running| {
+        (running.select, running.two_person) = (Some(MINUTE), true)
+    }));
     lab.add_users();
     lab.act_as("ann");
-    let selection = |key| SelectionRequest { id: CommandId([key; 16]), tag: path("running"), value: Some(Value::Bool(true)) };
-    assert_eq!(lab.run(RunOp::Start(request(1, true))), Err(ErrorCode::SelectionNeeded));
+    let selection = |key| SelectionRequest {
+        id: CommandId([key; 16]),
+        tag: path("running"),
+        value: Some(Value::Bool(true)),
+    };
+    assert_eq!(
+        lab.run(RunOp::Start(request(1, true))),
+        Err(ErrorCode::SelectionNeeded)
+    );
     for (key, outcome) in [(1, Ok(())), (2, Err(ErrorCode::ProgramBusy))] {
-        lab.request(Operation::Select(selection(key))).expect("a selection");
-        assert_eq!(lab.run(RunOp::Start(request(key, true))), Err(ErrorCode::CountersignatureNeeded));
+        lab.request(Operation::Select(selection(key)))
+            .expect("a selection");
+        assert_eq!(
+            lab.run(RunOp::Start(request(key, true))),
+            Err(ErrorCode::CountersignatureNeeded)
+        );
         lab.act_as("bob");
-        lab.request(Operation::Countersign(selection(key))).expect("a countersignature");
+        lab.request(Operation::Countersign(selection(key)))
+            .expect("a countersignature");
         lab.act_as("ann");
         assert_eq!(lab.run(RunOp::Start(request(key, true))), outcome);
     }
@@ -415,7 +828,10 @@ fn user_of_another_area_changes_nothing_and_a_revoked_user_starts_nothing() {
     lab.act_as("ann");
     lab.queue_three();
     lab.act_as("cleo");
-    let pause = RunOp::SetPaused { program: name("anneal"), paused: true };
+    let pause = RunOp::SetPaused {
+        program: name("anneal"),
+        paused: true,
+    };
     for op in [
         RunOp::Start(request(4, true)),
         RunOp::Stop { id: 1 },
@@ -426,63 +842,138 @@ fn user_of_another_area_changes_nothing_and_a_revoked_user_starts_nothing() {
     ] {
         assert_eq!(lab.run(op), Err(ErrorCode::Forbidden));
     }
-    lab.as_root(AccessOp::Revoke { id: CredentialId::from_digest(&digest("ann")) });
+    lab.as_root(AccessOp::Revoke {
+        id: CredentialId::from_digest(&digest("ann")),
+    });
     lab.act_as("bob");
     lab.end("done").expect("an end");
-    assert_eq!((lab.states(), lab.has_queue_alarm()), (vec![Done, Queued, Queued], true));
-    assert_eq!(lab.run(RunOp::Delete { ids: vec![1] }), Err(ErrorCode::Forbidden), "the run is another user's");
+    assert_eq!(
+        (lab.states(), lab.has_queue_alarm()),
+        (vec![Done, Queued, Queued], true)
+    );
+    assert_eq!(
+        lab.run(RunOp::Delete { ids: vec![1] }),
+        Err(ErrorCode::Forbidden),
+        "the run is another user's"
+    );
     lab.resume().expect("bob takes the runs over");
-    assert_eq!((lab.states(), lab.record(2).user.as_str(), lab.has_queue_alarm()), (vec![Done, Starting, Queued], "bob", false));
+    assert_eq!(
+        (
+            lab.states(),
+            lab.record(2).user.as_str(),
+            lab.has_queue_alarm()
+        ),
+        (vec![Done, Starting, Queued], "bob", false)
+    );
 }
 
 #[test]
 fn removed_program_ends_its_runs_and_keeps_their_records() {
     let mut lab = Lab::busy();
-    lab.configure(SiteSpec { devices: [].into(), ..site(|_| ()) });
-    assert_eq!((lab.states(), lab.queue(), lab.has_queue_alarm()), (vec![Failed, Cancelled, Cancelled], RunQueue::default(), true));
+    lab.configure(SiteSpec {
+        devices: [].into(),
+        ..site(|_| ())
+    });
+    assert_eq!(
+        (lab.states(), lab.queue(), lab.has_queue_alarm()),
+        (
+            vec![Failed, Cancelled, Cancelled],
+            RunQueue::default(),
+            true
+        )
+    );
     assert_eq!(lab.record(3).label, "sample 3");
 }
 
 #[test]
 fn restore_fails_the_run_pauses_the_queue_and_skips_ids() {
     let mut lab = Lab::busy();
-    let recovery =
-        Recovery { source: RecoverySource::Backup, site_id: [2; 16], node: node(), level: FeatureLevel::Four, actor: "ann".into() };
+    let recovery = Recovery {
+        source: RecoverySource::Backup,
+        site_id: [2; 16],
+        node: node(),
+        level: FeatureLevel::Four,
+        actor: "ann".into(),
+    };
     lab.machine.recover(lab.stamp(), recovery, None);
-    lab.run(RunOp::Start(RunStart { program: None, ..request(4, false) })).expect("a client's run");
-    assert_eq!((lab.states(), lab.has_queue_alarm()), (vec![Failed, Queued, Queued, Running], true));
+    lab.run(RunOp::Start(RunStart {
+        program: None,
+        ..request(4, false)
+    }))
+    .expect("a client's run");
+    assert_eq!(
+        (lab.states(), lab.has_queue_alarm()),
+        (vec![Failed, Queued, Queued, Running], true)
+    );
     assert_eq!(lab.machine.run_records().last_id(), 1_004);
 }
 
 #[test]
 fn run_of_a_client_fails_when_its_reports_stop() {
     let mut lab = Lab::new();
-    (1..=2).for_each(|key| lab.run(RunOp::Start(RunStart { program: None, ..request(key, false) })).expect("a client's run"));
+    (1..=2).for_each(|key| {
+        lab.run(RunOp::Start(RunStart {
+            program: None,
+            ..request(key, false)
+        }))
+        .expect("a client's run")
+    });
     lab.now = lab.now.saturating_add(4 * MINUTE);
     lab.run(report(1, None)).expect("a report");
     lab.now = lab.machine.next_timer().expect("a deadline");
     lab.apply(LogCommand::FireTimers).expect("timers");
-    assert_eq!((lab.states(), lab.run(RunOp::Delete { ids: vec![1, 2] })), (vec![Running, Failed], Err(ErrorCode::RunStateConflict)));
+    assert_eq!(
+        (lab.states(), lab.run(RunOp::Delete { ids: vec![1, 2] })),
+        (vec![Running, Failed], Err(ErrorCode::RunStateConflict))
+    );
     (1..=2).for_each(|id| lab.run(report(id, Some(Done))).expect("an end"));
-    assert_eq!((lab.states(), lab.record(1).rows, lab.machine.next_timer()), (vec![Done, Failed], 3, None));
-    assert_eq!(lab.record(2).rows, 3, "a report after the end still counts the rows");
-    lab.run(RunOp::Delete { ids: vec![2, 9] }).expect("a deletion");
+    assert_eq!(
+        (lab.states(), lab.record(1).rows, lab.machine.next_timer()),
+        (vec![Done, Failed], 3, None)
+    );
+    assert_eq!(
+        lab.record(2).rows,
+        3,
+        "a report after the end still counts the rows"
+    );
+    lab.run(RunOp::Delete { ids: vec![2, 9] })
+        .expect("a deletion");
     assert_eq!(lab.states(), [Done]);
 }
 
 #[test]
 fn full_table_raises_an_alarm_and_drops_the_oldest_finished_run() {
     let mut lab = Lab::new();
-    let record = |id| RunRecord { state: if id == 1 { Running } else { Done }, ..RunRecord::new(id, CommandId([0; 16]), lab.now) };
+    let record = |id| RunRecord {
+        state: if id == 1 { Running } else { Done },
+        ..RunRecord::new(id, CommandId([0; 16]), lab.now)
+    };
     let run_records = RunRecords::new(0, (1..=RUN_RECORDS_MAX as u64).map(record));
-    lab.machine = Machine::restore(Dump { run_records, ..lab.machine.dump() });
+    lab.machine = Machine::restore(Dump {
+        run_records,
+        ..lab.machine.dump()
+    });
     lab.run(RunOp::Start(request(1, false))).expect("a run");
-    let oldest: Vec<u64> = lab.machine.run_records().iter().take(2).map(|record| record.id).collect();
-    assert_eq!((oldest, lab.machine.run_records().len(), lab.has_alarm("system/runs-full/site")), (vec![1, 3], RUN_RECORDS_MAX, true));
+    let oldest: Vec<u64> = lab
+        .machine
+        .run_records()
+        .iter()
+        .take(2)
+        .map(|record| record.id)
+        .collect();
+    assert_eq!(
+        (
+            oldest,
+            lab.machine.run_records().len(),
+            lab.has_alarm("system/runs-full/site")
+        ),
+        (vec![1, 3], RUN_RECORDS_MAX, true)
+    );
 }
 
 proptest! {
-    /// In any order of requests, each unfinished run is in its queue once, no outcome changes, and no run waits without a cause.
+    /// In any order of requests, each unfinished run is in its queue once, no outcome changes, and
+    /// no run waits without a cause.
     #[test]
     fn queue_never_loses_repeats_or_forgets_a_run(events in prop::collection::vec((0..12u8, 1..8u8), 0..40)) {
         let mut lab = Lab::new();

@@ -9,37 +9,94 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) fn provider_to_wire(provider: &OidcProvider) -> v1::OidcProviderRecord {
-    let OidcProvider { issuer, client_id, encrypted_secret, label, scopes, name_claim, groups_claim, token_lifetime_max } =
-        provider.clone();
+    let OidcProvider {
+        issuer,
+        client_id,
+        encrypted_secret,
+        label,
+        scopes,
+        name_claim,
+        groups_claim,
+        token_lifetime_max,
+    } = provider.clone();
     let token_lifetime_ns_max = u64::try_from(token_lifetime_max.as_nanos()).unwrap_or(u64::MAX);
-    v1::OidcProviderRecord { issuer, client_id, encrypted_secret, label, scopes, name_claim, groups_claim, token_lifetime_ns_max }
+    v1::OidcProviderRecord {
+        issuer,
+        client_id,
+        encrypted_secret,
+        label,
+        scopes,
+        name_claim,
+        groups_claim,
+        token_lifetime_ns_max,
+    }
 }
 
 pub(super) fn provider_from_wire(record: v1::OidcProviderRecord) -> Arc<OidcProvider> {
-    let v1::OidcProviderRecord { issuer, client_id, encrypted_secret, label, scopes, name_claim, groups_claim, token_lifetime_ns_max } =
-        record;
+    let v1::OidcProviderRecord {
+        issuer,
+        client_id,
+        encrypted_secret,
+        label,
+        scopes,
+        name_claim,
+        groups_claim,
+        token_lifetime_ns_max,
+    } = record;
     let token_lifetime_max = Duration::from_nanos(token_lifetime_ns_max);
-    Arc::new(OidcProvider { issuer, client_id, encrypted_secret, label, scopes, name_claim, groups_claim, token_lifetime_max })
+    Arc::new(OidcProvider {
+        issuer,
+        client_id,
+        encrypted_secret,
+        label,
+        scopes,
+        name_claim,
+        groups_claim,
+        token_lifetime_max,
+    })
 }
 
 pub(super) fn group_to_wire(name: &str, grants: &[Grant]) -> v1::OidcGroupRecord {
-    v1::OidcGroupRecord { name: name.to_owned(), grants: grants_to_wire(grants) }
+    v1::OidcGroupRecord {
+        name: name.to_owned(),
+        grants: grants_to_wire(grants),
+    }
 }
 
-pub(super) fn group_from_wire(record: v1::OidcGroupRecord) -> Result<(String, Vec<Grant>), ConvertError> {
+pub(super) fn group_from_wire(
+    record: v1::OidcGroupRecord,
+) -> Result<(String, Vec<Grant>), ConvertError> {
     Ok((record.name, grants_from_wire(&record.grants)?))
 }
 
-pub(super) fn account_to_wire(OidcAccount { subject, groups }: OidcAccount) -> v1::OidcAccountRecord {
+pub(super) fn account_to_wire(
+    OidcAccount { subject, groups }: OidcAccount,
+) -> v1::OidcAccountRecord {
     v1::OidcAccountRecord { subject, groups }
 }
 
-pub(super) fn account_from_wire(v1::OidcAccountRecord { subject, groups }: v1::OidcAccountRecord) -> OidcAccount {
+pub(super) fn account_from_wire(
+    v1::OidcAccountRecord { subject, groups }: v1::OidcAccountRecord,
+) -> OidcAccount {
     OidcAccount { subject, groups }
 }
 
-pub(super) fn login_to_wire(OidcLogin { issuer, account, name, digest, from }: OidcLogin) -> v1::OidcLoginRecord {
-    v1::OidcLoginRecord { issuer, account: Some(account_to_wire(account)), name: name.to_string(), digest: digest.to_vec(), from }
+pub(super) fn login_to_wire(
+    OidcLogin {
+        issuer,
+        account,
+        name,
+        digest,
+        from,
+    }: OidcLogin,
+) -> v1::OidcLoginRecord {
+    v1::OidcLoginRecord {
+        issuer,
+        account: Some(account_to_wire(account)),
+        name: name.to_string(),
+        digest: digest.to_vec(),
+        from,
+    }
 }
 
 pub(super) fn login_from_wire(record: v1::OidcLoginRecord) -> Result<OidcLogin, ConvertError> {
@@ -64,13 +121,26 @@ mod tests {
     use labkeeper_model::{Name, Timestamp};
 
     fn provider() -> Option<Arc<OidcProvider>> {
-        let [issuer, client_id, label, scopes, name_claim, groups_claim] = ["a", "b", "c", "d", "e", "f"].map(str::to_owned);
+        let [issuer, client_id, label, scopes, name_claim, groups_claim] =
+            ["a", "b", "c", "d", "e", "f"].map(str::to_owned);
         let (encrypted_secret, token_lifetime_max) = (vec![7], Duration::from_secs(8));
-        Some(Arc::new(OidcProvider { issuer, client_id, encrypted_secret, label, scopes, name_claim, groups_claim, token_lifetime_max }))
+        Some(Arc::new(OidcProvider {
+            issuer,
+            client_id,
+            encrypted_secret,
+            label,
+            scopes,
+            name_claim,
+            groups_claim,
+            token_lifetime_max,
+        }))
     }
 
     fn account() -> OidcAccount {
-        OidcAccount { subject: "7".into(), groups: vec!["/lab".into()] }
+        OidcAccount {
+            subject: "7".into(),
+            groups: vec!["/lab".into()],
+        }
     }
 
     fn ann() -> Name {
@@ -80,16 +150,40 @@ mod tests {
     #[test]
     fn commands_round_trip_and_need_level_4() {
         let operations = [
-            AccessOp::SetOidcProvider { provider: provider() },
+            AccessOp::SetOidcProvider {
+                provider: provider(),
+            },
             AccessOp::SetOidcProvider { provider: None },
-            AccessOp::SetOidcGroup { group: "/lab".into(), grants: vec![Role::Viewer.into()] },
-            AccessOp::ApproveLogin { code: "CODE".into() },
+            AccessOp::SetOidcGroup {
+                group: "/lab".into(),
+                grants: vec![Role::Viewer.into()],
+            },
+            AccessOp::ApproveLogin {
+                code: "CODE".into(),
+            },
         ];
-        let login = OidcLogin { issuer: "a".into(), account: account(), name: ann(), digest: [1; 32], from: "::1".into() };
-        let approved = AccessCommand::ApprovedLogin { code: "CODE".into(), digest: [2; 32], from: "::1".into() };
+        let login = OidcLogin {
+            issuer: "a".into(),
+            account: account(),
+            name: ann(),
+            digest: [1; 32],
+            from: "::1".into(),
+        };
+        let approved = AccessCommand::ApprovedLogin {
+            code: "CODE".into(),
+            digest: [2; 32],
+            from: "::1".into(),
+        };
         let logins = [AccessCommand::OidcLogin(Box::new(login)), approved].map(LogCommand::Access);
-        for command in operations.map(|op| Operation::Access(op).into_command(RequestOrigin::new("ann", ""))).into_iter().chain(logins) {
-            assert_eq!(required_level(&encode(&command)).map(|requirement| requirement.level), Ok(FeatureLevel::Four));
+        for command in operations
+            .map(|op| Operation::Access(op).into_command(RequestOrigin::new("ann", "")))
+            .into_iter()
+            .chain(logins)
+        {
+            assert_eq!(
+                required_level(&encode(&command)).map(|requirement| requirement.level),
+                Ok(FeatureLevel::Four)
+            );
             assert_eq!(decode(&encode(&command)), Ok(command));
         }
     }
@@ -97,8 +191,19 @@ mod tests {
     #[test]
     fn state_round_trips() {
         let (source, created, oidc) = ("a".to_owned(), Timestamp(1), Some(account()));
-        let user = User { grants: vec![], password: None, revision: 2, disabled: false, source, created, oidc };
-        let session = Credential { approved_code: Some("CODE".into()), ..Credential::default() };
+        let user = User {
+            grants: vec![],
+            password: None,
+            revision: 2,
+            disabled: false,
+            source,
+            created,
+            oidc,
+        };
+        let session = Credential {
+            approved_code: Some("CODE".into()),
+            ..Credential::default()
+        };
         let state = AccessState {
             users: [(ann(), Arc::new(user))].into(),
             credentials: [(session.id(), Arc::new(session))].into(),

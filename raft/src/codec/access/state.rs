@@ -9,28 +9,63 @@ use labkeeper_proto::convert::{ConvertError, name};
 use labkeeper_proto::v1;
 use std::sync::Arc;
 
-/// Returns `None` for the default state, so that a snapshot at feature level 1 has the same bytes as in version 0.1.
+/// Returns `None` for the default state, so that a snapshot at feature level 1 has the same bytes
+/// as in version 0.1.
 pub(in crate::codec) fn state_to_wire(access: &AccessState) -> Option<v1::AccessStateRecord> {
-    let window_to_wire =
-        |RefusalWindow { since, written, omitted }| Some(v1::TallyRecord { since_unix_ns: since.0, written, untold: omitted });
+    let window_to_wire = |RefusalWindow {
+                              since,
+                              written,
+                              omitted,
+                          }| {
+        Some(v1::TallyRecord {
+            since_unix_ns: since.0,
+            written,
+            untold: omitted,
+        })
+    };
     (*access != AccessState::default()).then(|| v1::AccessStateRecord {
         closed: access.auth_required,
-        people: access.users.iter().map(|(name, user)| user_to_wire(name, user)).collect(),
-        credentials: access.credentials.values().map(|credential| credential_to_wire(credential)).collect(),
-        secrets: access.secrets.iter().map(|(name, secret)| secret_to_wire(name, secret)).collect(),
+        people: access
+            .users
+            .iter()
+            .map(|(name, user)| user_to_wire(name, user))
+            .collect(),
+        credentials: access
+            .credentials
+            .values()
+            .map(|credential| credential_to_wire(credential))
+            .collect(),
+        secrets: access
+            .secrets
+            .iter()
+            .map(|(name, secret)| secret_to_wire(name, secret))
+            .collect(),
         reachable_ids: access.exposed_nodes.iter().map(|id| id.0).collect(),
         strangers: window_to_wire(access.unauthenticated_refusals),
         proven: window_to_wire(access.authenticated_refusals),
         warning_unix_ns: access.next_token_warning.map(|time| time.0),
         oidc_provider: access.oidc_provider.as_deref().map(oidc::provider_to_wire),
-        oidc_groups: access.oidc_groups.iter().map(|(name, grants)| oidc::group_to_wire(name, grants)).collect(),
+        oidc_groups: access
+            .oidc_groups
+            .iter()
+            .map(|(name, grants)| oidc::group_to_wire(name, grants))
+            .collect(),
     })
 }
 
-pub(in crate::codec) fn state_from_wire(record: Option<v1::AccessStateRecord>) -> Result<AccessState, ConvertError> {
+pub(in crate::codec) fn state_from_wire(
+    record: Option<v1::AccessStateRecord>,
+) -> Result<AccessState, ConvertError> {
     let record = record.unwrap_or_default();
-    let window_from_wire =
-        |v1::TallyRecord { since_unix_ns, written, untold: omitted }| RefusalWindow { since: Timestamp(since_unix_ns), written, omitted };
+    let window_from_wire = |v1::TallyRecord {
+                                since_unix_ns,
+                                written,
+                                untold: omitted,
+                            }| RefusalWindow {
+        since: Timestamp(since_unix_ns),
+        written,
+        omitted,
+    };
     Ok(AccessState {
         auth_required: record.closed,
         users: convert_all(record.people, user_from_wire)?,
@@ -46,7 +81,15 @@ pub(in crate::codec) fn state_from_wire(record: Option<v1::AccessStateRecord>) -
 }
 
 fn user_to_wire(name: &Name, user: &User) -> v1::PersonRecord {
-    let User { grants, password, revision, disabled, source, created, oidc: account } = user.clone();
+    let User {
+        grants,
+        password,
+        revision,
+        disabled,
+        source,
+        created,
+        oidc: account,
+    } = user.clone();
     v1::PersonRecord {
         name: name.to_string(),
         grants: grants_to_wire(&grants),
@@ -60,7 +103,14 @@ fn user_to_wire(name: &Name, user: &User) -> v1::PersonRecord {
 }
 
 fn user_from_wire(record: v1::PersonRecord) -> Result<(Name, Arc<User>), ConvertError> {
-    let v1::PersonRecord { password, revision, disabled, source, created_unix_ns, .. } = record;
+    let v1::PersonRecord {
+        password,
+        revision,
+        disabled,
+        source,
+        created_unix_ns,
+        ..
+    } = record;
     let user = User {
         grants: grants_from_wire(&record.grants)?,
         password,
@@ -89,11 +139,19 @@ fn credential_to_wire(credential: &Credential) -> v1::CredentialRecord {
     }
 }
 
-fn credential_from_wire(record: v1::CredentialRecord) -> Result<(CredentialId, Arc<Credential>), ConvertError> {
+fn credential_from_wire(
+    record: v1::CredentialRecord,
+) -> Result<(CredentialId, Arc<Credential>), ConvertError> {
     let credential = Credential {
         digest: digest(&record.digest)?,
-        user: record.person.map(|text| name("credentials.person", &text)).transpose()?,
-        label: record.label.map(|text| name("credentials.label", &text)).transpose()?,
+        user: record
+            .person
+            .map(|text| name("credentials.person", &text))
+            .transpose()?,
+        label: record
+            .label
+            .map(|text| name("credentials.label", &text))
+            .transpose()?,
         grants: grants_from_wire(&record.grants)?,
         created: Timestamp(record.created_unix_ns),
         expires: Timestamp(record.expires_unix_ns),
@@ -107,10 +165,19 @@ fn credential_from_wire(record: v1::CredentialRecord) -> Result<(CredentialId, A
 }
 
 fn secret_to_wire(name: &Name, secret: &Secret) -> v1::SecretRecord {
-    v1::SecretRecord { name: name.to_string(), sealed: secret.encrypted.clone(), by: secret.by.clone(), set_unix_ns: secret.set_at.0 }
+    v1::SecretRecord {
+        name: name.to_string(),
+        sealed: secret.encrypted.clone(),
+        by: secret.by.clone(),
+        set_unix_ns: secret.set_at.0,
+    }
 }
 
 fn secret_from_wire(record: v1::SecretRecord) -> Result<(Name, Arc<Secret>), ConvertError> {
-    let secret = Secret { encrypted: record.sealed, by: record.by, set_at: Timestamp(record.set_unix_ns) };
+    let secret = Secret {
+        encrypted: record.sealed,
+        by: record.by,
+        set_at: Timestamp(record.set_unix_ns),
+    };
     Ok((name("secrets.name", &record.name)?, Arc::new(secret)))
 }

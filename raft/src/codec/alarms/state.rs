@@ -1,7 +1,10 @@
 //! Encodes and decodes the snapshot records of alarms.
 
 use super::{alarm_id, to_u8};
-use labkeeper_alarm::{Ack, Alarm, Chatter, Comment, Condition, Episode, OutOfService, Overrides, Quality, Shelf, State, Transition};
+use labkeeper_alarm::{
+    Ack, Alarm, Chatter, Comment, Condition, Episode, OutOfService, Overrides, Quality, Shelf,
+    State, Transition,
+};
 use labkeeper_machine::alarms::{Alarms, Flood, FloodArea, Floods, JournalEntry};
 use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, Message, Timestamp};
@@ -12,11 +15,22 @@ use std::sync::Arc;
 pub(in crate::codec) fn state_to_wire(alarms: &Alarms) -> v1::AlarmStateRecord {
     let area = |(name, area): (&String, &FloodArea)| v1::FloodAreaRecord {
         area: name.clone(),
-        recent: area.recent.iter().map(|(at, id)| v1::AnnouncedRecord { time_unix_ns: at.0, alarm: id.to_string() }).collect(),
+        recent: area
+            .recent
+            .iter()
+            .map(|(at, id)| v1::AnnouncedRecord {
+                time_unix_ns: at.0,
+                alarm: id.to_string(),
+            })
+            .collect(),
         flood: area.flood.as_ref().map(flood_to_wire),
     };
     v1::AlarmStateRecord {
-        alarms: alarms.records().iter().map(|(id, alarm)| alarm_to_wire(id, alarm)).collect(),
+        alarms: alarms
+            .records()
+            .iter()
+            .map(|(id, alarm)| alarm_to_wire(id, alarm))
+            .collect(),
         journal: alarms.journal().map(|entry| entry_to_wire(entry)).collect(),
         journal_next: alarms.journal_next(),
         areas: alarms.floods().areas.iter().map(area).collect(),
@@ -25,20 +39,56 @@ pub(in crate::codec) fn state_to_wire(alarms: &Alarms) -> v1::AlarmStateRecord {
 }
 
 /// Older formats have no alarm state. It decodes as empty, as if no alarm had ever been raised.
-pub(in crate::codec) fn state_from_wire(record: Option<v1::AlarmStateRecord>) -> Result<Alarms, ConvertError> {
+pub(in crate::codec) fn state_from_wire(
+    record: Option<v1::AlarmStateRecord>,
+) -> Result<Alarms, ConvertError> {
     let record = record.unwrap_or_default();
     let area = |record: v1::FloodAreaRecord| {
-        let announced = |record: v1::AnnouncedRecord| Ok((Timestamp(record.time_unix_ns), alarm_id("areas.recent.alarm", &record.alarm)?));
-        let recent = record.recent.into_iter().map(announced).collect::<Result<_, ConvertError>>()?;
-        Ok((record.area, FloodArea { recent, flood: record.flood.map(flood_from_wire).transpose()? }))
+        let announced = |record: v1::AnnouncedRecord| {
+            Ok((
+                Timestamp(record.time_unix_ns),
+                alarm_id("areas.recent.alarm", &record.alarm)?,
+            ))
+        };
+        let recent = record
+            .recent
+            .into_iter()
+            .map(announced)
+            .collect::<Result<_, ConvertError>>()?;
+        Ok((
+            record.area,
+            FloodArea {
+                recent,
+                flood: record.flood.map(flood_from_wire).transpose()?,
+            },
+        ))
     };
-    let records = record.alarms.into_iter().map(|record| alarm_from_wire(record).map(|(id, alarm)| (id, Arc::new(alarm))));
-    let journal = record.journal.into_iter().map(|record| entry_from_wire(record).map(Arc::new));
+    let records = record
+        .alarms
+        .into_iter()
+        .map(|record| alarm_from_wire(record).map(|(id, alarm)| (id, Arc::new(alarm))));
+    let journal = record
+        .journal
+        .into_iter()
+        .map(|record| entry_from_wire(record).map(Arc::new));
     let floods = Floods {
-        areas: record.areas.into_iter().map(area).collect::<Result<_, ConvertError>>()?,
-        past: record.floods.into_iter().map(flood_from_wire).collect::<Result<_, _>>()?,
+        areas: record
+            .areas
+            .into_iter()
+            .map(area)
+            .collect::<Result<_, ConvertError>>()?,
+        past: record
+            .floods
+            .into_iter()
+            .map(flood_from_wire)
+            .collect::<Result<_, _>>()?,
     };
-    Ok(Alarms::restore(records.collect::<Result<_, _>>()?, journal.collect::<Result<_, _>>()?, record.journal_next, floods))
+    Ok(Alarms::restore(
+        records.collect::<Result<_, _>>()?,
+        journal.collect::<Result<_, _>>()?,
+        record.journal_next,
+        floods,
+    ))
 }
 
 fn alarm_to_wire(id: &AlarmId, alarm: &Alarm) -> v1::AlarmRecord {
@@ -59,11 +109,19 @@ fn alarm_to_wire(id: &AlarmId, alarm: &Alarm) -> v1::AlarmRecord {
         acked_unix_ns: acked_at,
         acked_by: acked_by.to_owned(),
         latched: alarm.latched,
-        out_of_service: alarm.overrides.out_of_service.as_ref().map(out_of_service_to_wire),
+        out_of_service: alarm
+            .overrides
+            .out_of_service
+            .as_ref()
+            .map(out_of_service_to_wire),
         suppressed: alarm.overrides.rule,
         takeover_until_unix_ns: alarm.overrides.takeover_until.map(|until| until.0),
         shelf: alarm.overrides.shelf.as_ref().map(shelf_to_wire),
-        proposal: alarm.overrides.out_of_service_request.as_ref().map(out_of_service_to_wire),
+        proposal: alarm
+            .overrides
+            .out_of_service_request
+            .as_ref()
+            .map(out_of_service_to_wire),
         occurrence: alarm.occurrence,
         raised_unix_ns: alarm.raised.0,
         max_severity: alarm.max_severity.into(),
@@ -89,8 +147,15 @@ fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertE
     let bad_cause = Message::from_stored(record.bad_cause, record.bad_cause_has_id);
     let bad_quality_since = record.bad_since_unix_ns.map(Timestamp);
     let alarm = Alarm {
-        condition: condition_from_wire(record.condition, record.condition_since_unix_ns, record.condition_severity)?,
-        ack: record.acked_unix_ns.map_or(Ack::Unacked, |at| Ack::Acked { at: Timestamp(at), by: record.acked_by }),
+        condition: condition_from_wire(
+            record.condition,
+            record.condition_since_unix_ns,
+            record.condition_severity,
+        )?,
+        ack: record.acked_unix_ns.map_or(Ack::Unacked, |at| Ack::Acked {
+            at: Timestamp(at),
+            by: record.acked_by,
+        }),
         latched: record.latched,
         overrides: Overrides {
             out_of_service: record.out_of_service.map(out_of_service_from_wire),
@@ -102,7 +167,10 @@ fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertE
         occurrence: record.occurrence,
         raised: Timestamp(record.raised_unix_ns),
         max_severity: to_u8("alarms.max_severity", record.max_severity)?,
-        quality: bad_quality_since.map_or(Quality::Good, |since| Quality::Bad { cause: bad_cause, since }),
+        quality: bad_quality_since.map_or(Quality::Good, |since| Quality::Bad {
+            cause: bad_cause,
+            since,
+        }),
         priority: priority_from_wire(record.priority)?,
         value: value_opt(record.value)?,
         text: Message::from_stored(record.text, record.text_has_id),
@@ -123,16 +191,30 @@ fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertE
 fn condition_to_wire(condition: Condition) -> (v1::AlarmCondition, Option<Timestamp>, u8) {
     match condition {
         Condition::Normal => (v1::AlarmCondition::Normal, None, 0),
-        Condition::OnDelay { since, severity } => (v1::AlarmCondition::OnDelay, Some(since), severity),
-        Condition::Active { since, severity } => (v1::AlarmCondition::Active, Some(since), severity),
-        Condition::OffDelay { since, severity } => (v1::AlarmCondition::OffDelay, Some(since), severity),
+        Condition::OnDelay { since, severity } => {
+            (v1::AlarmCondition::OnDelay, Some(since), severity)
+        }
+        Condition::Active { since, severity } => {
+            (v1::AlarmCondition::Active, Some(since), severity)
+        }
+        Condition::OffDelay { since, severity } => {
+            (v1::AlarmCondition::OffDelay, Some(since), severity)
+        }
     }
 }
 
-fn condition_from_wire(condition: i32, since: Option<i64>, severity: u32) -> Result<Condition, ConvertError> {
+fn condition_from_wire(
+    condition: i32,
+    since: Option<i64>,
+    severity: u32,
+) -> Result<Condition, ConvertError> {
     let decoded = v1::AlarmCondition::try_from(condition);
-    let condition =
-        decoded.map_err(|_| ConvertError::new("alarms.condition", format!("{condition} is not a value that this version knows")))?;
+    let condition = decoded.map_err(|_| {
+        ConvertError::new(
+            "alarms.condition",
+            format!("{condition} is not a value that this version knows"),
+        )
+    })?;
     let since = Timestamp(since.unwrap_or_default());
     let severity = to_u8("alarms.condition_severity", severity)?;
     Ok(match condition {
@@ -144,28 +226,56 @@ fn condition_from_wire(condition: i32, since: Option<i64>, severity: u32) -> Res
 }
 
 fn out_of_service_to_wire(out_of_service: &OutOfService) -> v1::OutOfServiceRecord {
-    v1::OutOfServiceRecord { since_unix_ns: out_of_service.since.0, by: out_of_service.by.clone(), reason: out_of_service.reason.clone() }
+    v1::OutOfServiceRecord {
+        since_unix_ns: out_of_service.since.0,
+        by: out_of_service.by.clone(),
+        reason: out_of_service.reason.clone(),
+    }
 }
 
 fn out_of_service_from_wire(record: v1::OutOfServiceRecord) -> OutOfService {
-    OutOfService { since: Timestamp(record.since_unix_ns), by: record.by, reason: record.reason }
+    OutOfService {
+        since: Timestamp(record.since_unix_ns),
+        by: record.by,
+        reason: record.reason,
+    }
 }
 
 fn shelf_to_wire(shelf: &Shelf) -> v1::ShelfRecord {
-    v1::ShelfRecord { until_unix_ns: shelf.until.0, one_shot: shelf.one_shot, by: shelf.by.clone(), reason: shelf.reason.clone() }
+    v1::ShelfRecord {
+        until_unix_ns: shelf.until.0,
+        one_shot: shelf.one_shot,
+        by: shelf.by.clone(),
+        reason: shelf.reason.clone(),
+    }
 }
 
 fn shelf_from_wire(record: v1::ShelfRecord) -> Shelf {
-    Shelf { until: Timestamp(record.until_unix_ns), one_shot: record.one_shot, by: record.by, reason: record.reason }
+    Shelf {
+        until: Timestamp(record.until_unix_ns),
+        one_shot: record.one_shot,
+        by: record.by,
+        reason: record.reason,
+    }
 }
 
 fn comment_to_wire(comment: &Comment) -> v1::AlarmCommentRecord {
     let (by, text) = (comment.by.clone(), comment.text.clone());
-    v1::AlarmCommentRecord { time_unix_ns: comment.time.0, occurrence: comment.occurrence, by, text }
+    v1::AlarmCommentRecord {
+        time_unix_ns: comment.time.0,
+        occurrence: comment.occurrence,
+        by,
+        text,
+    }
 }
 
 fn comment_from_wire(record: v1::AlarmCommentRecord) -> Comment {
-    Comment { time: Timestamp(record.time_unix_ns), occurrence: record.occurrence, by: record.by, text: record.text }
+    Comment {
+        time: Timestamp(record.time_unix_ns),
+        occurrence: record.occurrence,
+        by: record.by,
+        text: record.text,
+    }
 }
 
 fn episode_to_wire(episode: &Episode) -> v1::ChatterEpisodeRecord {
@@ -210,15 +320,22 @@ fn entry_to_wire(entry: &JournalEntry) -> v1::AlarmJournalRecord {
 }
 
 fn entry_from_wire(record: v1::AlarmJournalRecord) -> Result<JournalEntry, ConvertError> {
-    let unknown = |field: &str, keyword: &str| ConvertError::new(field, format!("{keyword:?} is not a value that this version knows"));
+    let unknown = |field: &str, keyword: &str| {
+        ConvertError::new(
+            field,
+            format!("{keyword:?} is not a value that this version knows"),
+        )
+    };
     Ok(JournalEntry {
         number: record.number,
         log_index: record.log_index,
         time: Timestamp(record.time_unix_ns),
         alarm: alarm_id("journal.alarm", &record.alarm)?,
         occurrence: record.occurrence,
-        transition: Transition::parse(&record.transition).ok_or_else(|| unknown("journal.transition", &record.transition))?,
-        state: State::parse(&record.state).ok_or_else(|| unknown("journal.state", &record.state))?,
+        transition: Transition::parse(&record.transition)
+            .ok_or_else(|| unknown("journal.transition", &record.transition))?,
+        state: State::parse(&record.state)
+            .ok_or_else(|| unknown("journal.state", &record.state))?,
         priority: priority_from_wire(record.priority)?,
         severity: to_u8("journal.severity", record.severity)?,
         value: value_opt(record.value)?,
@@ -248,12 +365,21 @@ fn flood_from_wire(record: v1::FloodRecord) -> Result<Flood, ConvertError> {
     })
 }
 
-/// Encodes a priority as its index in `Priority::ALL`. New priorities must only be appended to that list.
+/// Encodes a priority as its index in `Priority::ALL`. New priorities must only be appended to that
+/// list.
 pub(in crate::codec) fn priority_to_wire(priority: Priority) -> u32 {
-    (0..).zip(Priority::ALL).find(|(_, row)| row.0 == priority).map_or(0, |(index, _)| index)
+    (0..)
+        .zip(Priority::ALL)
+        .find(|(_, row)| row.0 == priority)
+        .map_or(0, |(index, _)| index)
 }
 
 pub(in crate::codec) fn priority_from_wire(index: u32) -> Result<Priority, ConvertError> {
     let row = (0..).zip(Priority::ALL).find(|(at, _)| *at == index);
-    row.map(|(_, row)| row.0).ok_or_else(|| ConvertError::new("priority", format!("{index} is not a value that this version knows")))
+    row.map(|(_, row)| row.0).ok_or_else(|| {
+        ConvertError::new(
+            "priority",
+            format!("{index} is not a value that this version knows"),
+        )
+    })
 }

@@ -1,4 +1,5 @@
-//! The log journal: stores log entries in append-only files. Each round (group commit) costs one write and one `fdatasync`.
+//! The log journal: stores log entries in append-only files. Each round (group commit) costs one
+//! write and one `fdatasync`.
 //!
 //! ```text
 //!   entries/00000000000000000001.log   [round 1][round 2]...[round 812]          named after the number of its first round
@@ -6,13 +7,16 @@
 //!                                                        ^ next                   not have to update file system metadata
 //! ```
 //!
-//! Records are never modified in place. A truncation is written as a new record, and a purge deletes whole files. The location of each
-//! entry is kept in memory, and is rebuilt by reading the files when the journal is opened.
+//! Records are never modified in place. A truncation is written as a new record, and a purge
+//! deletes whole files. The location of each entry is kept in memory, and is rebuilt by reading the
+//! files when the journal is opened.
 //!
-//! **Torn writes and corruption.** A round is written only after the previous one is durable. A power cut can therefore tear only the last
-//! round of the newest file. That round was never acknowledged, and is overwritten with zeros. Unreadable data *before* an intact later
-//! round was once durable, so it is corruption. The same holds for unreadable data in an older file. The journal cannot distinguish a
-//! corrupt or missing end from a torn one; the mark in `end_mark.rs` can.
+//! **Torn writes and corruption.** A round is written only after the previous one is durable. A
+//! power cut can therefore tear only the last round of the newest file. That round was never
+//! acknowledged, and is overwritten with zeros. Unreadable data *before* an intact later round was
+//! once durable, so it is corruption. The same holds for unreadable data in an older file. The
+//! journal cannot distinguish a corrupt or missing end from a torn one; the mark in `end_mark.rs`
+//! can.
 
 mod disk;
 mod record;
@@ -28,13 +32,16 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
-/// A file that has reached this size gets no more rounds. A purge deletes only whole files, so up to this much purged data remains. That is
-/// a third of the size of 20,000 typical entries. Unit tests use a smaller size, so that they span several files.
+/// A file that has reached this size gets no more rounds. A purge deletes only whole files, so up
+/// to this much purged data remains. That is a third of the size of 20,000 typical entries. Unit
+/// tests use a smaller size, so that they span several files.
 const FILE_BYTES: u64 = if cfg!(test) { 10_000 } else { 8 * 1024 * 1024 };
-/// Files are preallocated with zeros up to the next multiple of this size. With entries of 300 bytes, one sync in 1,700 changes the file's
-/// size. At 2.5 MB/s, five syncs a second change it, and each of them spends a millisecond on writing zeros.
+/// Files are preallocated with zeros up to the next multiple of this size. With entries of 300
+/// bytes, one sync in 1,700 changes the file's size. At 2.5 MB/s, five syncs a second change it,
+/// and each of them spends a millisecond on writing zeros.
 const PREALLOCATE_BYTES: u64 = if cfg!(test) { 4_096 } else { 512 * 1024 };
-/// The capacity that the write buffer keeps between rounds. A typical round has 64 entries of 200 bytes.
+/// The capacity that the write buffer keeps between rounds. A typical round has 64 entries of 200
+/// bytes.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
 struct LogJournal {
@@ -81,7 +88,8 @@ struct JournalFile {
 }
 
 impl LogJournal {
-    /// Creates an empty journal, and returns once it is durable. Removes any files that an unfinished earlier attempt left.
+    /// Creates an empty journal, and returns once it is durable. Removes any files that an
+    /// unfinished earlier attempt left.
     fn create(folder: Box<dyn Folder>, seed: u32) -> io::Result<Self> {
         for name in folder.names()? {
             folder.remove(&name)?;
@@ -91,9 +99,23 @@ impl LogJournal {
         let file = folder.open(&name_of(1))?;
         folder.sync_names()?;
         let mut index = EntryIndex::default();
-        index.files.push_back(JournalFile { number: 1, file: file.clone(), end: 0 });
-        let tail = Tail { file: AppendFile::new(file, 0, 0, PREALLOCATE_BYTES), number: 1, round: 1, buffer: vec![] };
-        Ok(Self { folder, seed, tail: Mutex::new(tail), index: Mutex::new(index) })
+        index.files.push_back(JournalFile {
+            number: 1,
+            file: file.clone(),
+            end: 0,
+        });
+        let tail = Tail {
+            file: AppendFile::new(file, 0, 0, PREALLOCATE_BYTES),
+            number: 1,
+            round: 1,
+            buffer: vec![],
+        };
+        Ok(Self {
+            folder,
+            seed,
+            tail: Mutex::new(tail),
+            index: Mutex::new(index),
+        })
     }
 
     /// Opens an existing journal, and rebuilds its index.
@@ -101,7 +123,11 @@ impl LogJournal {
     /// # Errors
     /// Returns I/O errors, or `InvalidData` if durable data is corrupt or missing.
     fn open(folder: Box<dyn Folder>, seed: u32) -> io::Result<Self> {
-        let mut numbers: Vec<u64> = folder.names()?.iter().filter_map(|name| number_of(name)).collect();
+        let mut numbers: Vec<u64> = folder
+            .names()?
+            .iter()
+            .filter_map(|name| number_of(name))
+            .collect();
         numbers.sort_unstable();
         let mut index = EntryIndex::default();
         let mut newest = None;
@@ -112,19 +138,37 @@ impl LogJournal {
             file.read(&mut bytes, 0)?;
             let bytes = Bytes::from(bytes);
             if newest.is_some() && round != number {
-                return Err(Corruption::Checksum(format!("round {round} of the log's entries")).into());
+                return Err(
+                    Corruption::Checksum(format!("round {round} of the log's entries")).into(),
+                );
             }
-            index.files.push_back(JournalFile { number, file: file.clone(), end: 0 });
+            index.files.push_back(JournalFile {
+                number,
+                file: file.clone(),
+                end: 0,
+            });
             let end = index.replay(seed, number, &bytes);
             round = end.round;
             newest = Some((number, file, bytes, end));
         }
         let Some((number, file, bytes, ReplayEnd { at, round })) = newest else {
-            return Err(Corruption::Inconsistent("the log's entry files are missing".into()).into());
+            return Err(
+                Corruption::Inconsistent("the log's entry files are missing".into()).into(),
+            );
         };
         erase_torn_tail(&*file, seed, &bytes, at, round)?;
-        let tail = Tail { file: AppendFile::new(file, at as u64, bytes.len() as u64, PREALLOCATE_BYTES), number, round, buffer: vec![] };
-        Ok(Self { folder, seed, tail: Mutex::new(tail), index: Mutex::new(index) })
+        let tail = Tail {
+            file: AppendFile::new(file, at as u64, bytes.len() as u64, PREALLOCATE_BYTES),
+            number,
+            round,
+            buffer: vec![],
+        };
+        Ok(Self {
+            folder,
+            seed,
+            tail: Mutex::new(tail),
+            index: Mutex::new(index),
+        })
     }
 
     /// Returns whether the journal contains no readable round.
@@ -132,16 +176,22 @@ impl LogJournal {
         self.tail.lock().round == 1
     }
 
-    /// Writes a round, and returns once it is durable. The write is atomic: a power cut before that leaves either the whole round or none
-    /// of it.
+    /// Writes a round, and returns once it is durable. The write is atomic: a power cut before that
+    /// leaves either the whole round or none of it.
     fn write(&self, records: &[JournalRecord]) -> io::Result<()> {
-        let Some(last) = records.len().checked_sub(1) else { return Ok(()) };
+        let Some(last) = records.len().checked_sub(1) else {
+            return Ok(());
+        };
         let mut tail = self.tail.lock();
         let tail = &mut *tail;
         let new_file = tail.file.end() >= FILE_BYTES;
         if new_file {
             let file = self.folder.open(&name_of(tail.round))?;
-            self.index.lock().files.push_back(JournalFile { number: tail.round, file: file.clone(), end: 0 });
+            self.index.lock().files.push_back(JournalFile {
+                number: tail.round,
+                file: file.clone(),
+                end: 0,
+            });
             (tail.file, tail.number) = (AppendFile::new(file, 0, 0, PREALLOCATE_BYTES), tail.round);
         }
         tail.buffer.clear();
@@ -169,7 +219,8 @@ impl LogJournal {
         let removed = self.index.lock().purge(below);
         removed.iter().try_for_each(|journal_file| {
             self.folder.remove(&name_of(journal_file.number))?;
-            // Sync after each removal. Otherwise a power cut could bring back an older file without the one that follows it.
+            // Sync after each removal. Otherwise a power cut could bring back an older file without
+            // the one that follows it.
             self.folder.sync_names()
         })
     }
@@ -202,17 +253,28 @@ struct ReplayEnd {
 }
 
 impl EntryIndex {
-    /// Adds a file's rounds to the index, starting with round `number`. Stops at the first incomplete round.
+    /// Adds a file's rounds to the index, starting with round `number`. Stops at the first
+    /// incomplete round.
     fn replay(&mut self, seed: u32, number: u64, bytes: &Bytes) -> ReplayEnd {
-        let mut end = ReplayEnd { at: 0, round: number };
+        let mut end = ReplayEnd {
+            at: 0,
+            round: number,
+        };
         let mut records = vec![];
         let mut at = 0;
-        while let Some(header) = record::read_header(seed, bytes, at).filter(|header| header.round == end.round) {
+        while let Some(header) =
+            record::read_header(seed, bytes, at).filter(|header| header.round == end.round)
+        {
             records.push((header.decode(bytes), at as u64));
             at = header.body.end;
             if header.last {
-                records.drain(..).for_each(|(record, start)| self.apply(&record, number, start));
-                end = ReplayEnd { at, round: end.round + 1 };
+                records
+                    .drain(..)
+                    .for_each(|(record, start)| self.apply(&record, number, start));
+                end = ReplayEnd {
+                    at,
+                    round: end.round + 1,
+                };
             }
         }
         end
@@ -226,9 +288,17 @@ impl EntryIndex {
                     self.locations.clear();
                     self.first = *index;
                 }
-                // Both values fit: a file ends soon after `FILE_BYTES`, and an entry is smaller than 4 GiB.
-                let (at, length) = (u32::try_from(at).unwrap_or(u32::MAX), u32::try_from(bytes.len()).unwrap_or(u32::MAX));
-                self.locations.push_back(EntryLocation { file, offset: at, length });
+                // Both values fit: a file ends soon after `FILE_BYTES`, and an entry is smaller
+                // than 4 GiB.
+                let (at, length) = (
+                    u32::try_from(at).unwrap_or(u32::MAX),
+                    u32::try_from(bytes.len()).unwrap_or(u32::MAX),
+                );
+                self.locations.push_back(EntryLocation {
+                    file,
+                    offset: at,
+                    length,
+                });
                 if let Some(journal_file) = self.files.back_mut() {
                     journal_file.end = journal_file.end.max(index + 1);
                 }
@@ -240,37 +310,68 @@ impl EntryIndex {
     }
 
     fn truncate(&mut self, from: u64) {
-        self.locations.truncate(usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX));
+        self.locations
+            .truncate(usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX));
     }
 
     fn purge(&mut self, below: u64) -> Vec<JournalFile> {
-        let purged_count = usize::try_from(below.saturating_sub(self.first)).unwrap_or(usize::MAX).min(self.locations.len());
+        let purged_count = usize::try_from(below.saturating_sub(self.first))
+            .unwrap_or(usize::MAX)
+            .min(self.locations.len());
         self.locations.drain(..purged_count);
         self.first += purged_count as u64;
         let mut files = vec![];
-        while self.files.len() > 1 && self.files.front().is_some_and(|journal_file| journal_file.end <= below) {
+        while self.files.len() > 1
+            && self
+                .files
+                .front()
+                .is_some_and(|journal_file| journal_file.end <= below)
+        {
             files.extend(self.files.pop_front());
         }
         files
     }
 
     fn locate(&self, from: u64, to: u64) -> Vec<(u64, EntryLocation, Arc<dyn LogFile>)> {
-        let nth = |index: u64| usize::try_from(index.saturating_sub(self.first)).unwrap_or(usize::MAX).min(self.locations.len());
-        let (start, end) = (nth(from), nth(to));
-        let locations = (self.first + start as u64..).zip(self.locations.range(start..end.max(start)));
-        let file = |number: u64| {
-            self.files.binary_search_by_key(&number, |journal_file| journal_file.number).ok().map(|at| self.files[at].file.clone())
+        let nth = |index: u64| {
+            usize::try_from(index.saturating_sub(self.first))
+                .unwrap_or(usize::MAX)
+                .min(self.locations.len())
         };
-        locations.filter_map(|(index, location)| Some((index, *location, file(location.file)?))).collect()
+        let (start, end) = (nth(from), nth(to));
+        let locations =
+            (self.first + start as u64..).zip(self.locations.range(start..end.max(start)));
+        let file = |number: u64| {
+            self.files
+                .binary_search_by_key(&number, |journal_file| journal_file.number)
+                .ok()
+                .map(|at| self.files[at].file.clone())
+        };
+        locations
+            .filter_map(|(index, location)| Some((index, *location, file(location.file)?)))
+            .collect()
     }
 }
 
 /// Overwrites a torn round with zeros, so that none of it remains after the end of the next round.
 ///
 /// # Errors
-/// Returns `InvalidData` if an intact later round follows. In that case the unreadable round was not torn, and has been acknowledged.
-fn erase_torn_tail(file: &dyn LogFile, seed: u32, bytes: &Bytes, at: usize, round: u64) -> io::Result<()> {
-    let Some(length) = bytes[at..].iter().rposition(|byte| *byte != 0).map(|last| last + 1) else { return Ok(()) };
+/// Returns `InvalidData` if an intact later round follows. In that case the unreadable round was
+/// not torn, and has been acknowledged.
+fn erase_torn_tail(
+    file: &dyn LogFile,
+    seed: u32,
+    bytes: &Bytes,
+    at: usize,
+    round: u64,
+) -> io::Result<()> {
+    let Some(length) = bytes[at..]
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .map(|last| last + 1)
+    else {
+        return Ok(());
+    };
     if (at..at + length).any(|at| record::begins_later_round(seed, bytes, at, round)) {
         return Err(Corruption::Checksum(format!("round {round} of the log's entries")).into());
     }

@@ -1,4 +1,5 @@
-//! The byte layout of the journal's records. The format is stable: later versions must be able to read it.
+//! The byte layout of the journal's records. The format is stable: later versions must be able to
+//! read it.
 //!
 //! ```text
 //!   length, 4 | crc32, 4 | round, 8 | kind, 1 | index, 8 | payload            all numbers are little endian
@@ -66,20 +67,35 @@ pub(super) fn read_header(seed: u32, bytes: &[u8], at: usize) -> Option<RecordHe
     let round = number(8);
     let kind = header[16];
     let index = number(17);
-    let length = usize::try_from(u32::from_le_bytes([header[0], header[1], header[2], header[3]])).ok()?;
+    let length = usize::try_from(u32::from_le_bytes([
+        header[0], header[1], header[2], header[3],
+    ]))
+    .ok()?;
     let body = at + HEADER_BYTES..(at + HEADER_BYTES).checked_add(length)?;
     // Rounds are numbered from 1, so preallocated zeros are never a valid record.
     let intact = round & !LAST > 0 && (1..=3).contains(&kind) && body.end <= bytes.len();
-    (intact && u32::from_le_bytes([header[4], header[5], header[6], header[7]]) == checksum(seed, &bytes[at..body.end]))
-        .then_some(RecordHeader { round: round & !LAST, last: round & LAST != 0, kind, index, body })
+    (intact
+        && u32::from_le_bytes([header[4], header[5], header[6], header[7]])
+            == checksum(seed, &bytes[at..body.end]))
+    .then_some(RecordHeader {
+        round: round & !LAST,
+        last: round & LAST != 0,
+        kind,
+        index,
+        body,
+    })
 }
 
-/// Returns whether an intact record of a round after `round` starts at `at`. This is called for every remaining byte of a file, so it
-/// checks the round number before the checksum.
+/// Returns whether an intact record of a round after `round` starts at `at`. This is called for
+/// every remaining byte of a file, so it checks the round number before the checksum.
 pub(super) fn begins_later_round(seed: u32, bytes: &[u8], at: usize, round: u64) -> bool {
-    let found = bytes.get(at + 8..).and_then(|rest| rest.first_chunk()).map(|bytes| u64::from_le_bytes(*bytes) & !LAST);
+    let found = bytes
+        .get(at + 8..)
+        .and_then(|rest| rest.first_chunk())
+        .map(|bytes| u64::from_le_bytes(*bytes) & !LAST);
     // Each round takes at least one byte, which bounds the plausible round numbers.
-    found.is_some_and(|found| found > round && found - round <= bytes.len() as u64) && read_header(seed, bytes, at).is_some()
+    found.is_some_and(|found| found > round && found - round <= bytes.len() as u64)
+        && read_header(seed, bytes, at).is_some()
 }
 
 impl RecordHeader {

@@ -28,15 +28,24 @@ impl Invariant for Monotonic {
             let (owner, session, epoch) = self.epochs.get(segment).copied().unwrap_or_default();
             let is_same = (owner, session) == (current.owner, current.session);
             let grows = current.epoch > epoch || (is_same && current.epoch == epoch);
-            ensure(grows, || format!("{segment} was owned by {owner:?} under session {session} and epoch {epoch}, then {current:?}"))?;
+            ensure(grows, || {
+                format!(
+                    "{segment} was owned by {owner:?} under session {session} and epoch {epoch}, then {current:?}"
+                )
+            })?;
             if current.epoch != epoch {
-                self.epochs.insert(segment.to_owned(), (current.owner, current.session, current.epoch));
+                self.epochs.insert(
+                    segment.to_owned(),
+                    (current.owner, current.session, current.epoch),
+                );
             }
         }
         for (node, session) in reference.sessions() {
             let newest = (session.id, session.seq);
             let before = self.sessions.insert(*node, newest).unwrap_or_default();
-            ensure(newest >= before, || format!("the session of node {node} was {before:?}, then {newest:?}"))?;
+            ensure(newest >= before, || {
+                format!("the session of node {node} was {before:?}, then {newest:?}")
+            })?;
         }
         Ok(())
     }

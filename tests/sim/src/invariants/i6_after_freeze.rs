@@ -1,6 +1,8 @@
-//! I6: a process that was frozen for longer than its lease starts no write until it has opened a new session.
+//! I6: a process that was frozen for longer than its lease starts no write until it has opened a
+//! new session.
 //!
-//! Rationale: its boot clock keeps running while it is frozen, and it checks the lease before each write.
+//! Rationale: its boot clock keeps running while it is frozen, and it checks the lease before each
+//! write.
 
 use super::{Invariant, ensure};
 use crate::clock::SimTime;
@@ -24,11 +26,19 @@ impl Invariant for AfterFreeze {
     fn observe(&mut self, observation: &Observation, world: &World) -> Result<(), String> {
         match observation {
             Observation::Committed => {
-                if let Some(Ok(Reply::Session(session))) = world.log.newest().map(|entry| &entry.applied.reply) {
+                if let Some(Ok(Reply::Session(session))) =
+                    world.log.newest().map(|entry| &entry.applied.reply)
+                {
                     self.opened.insert(*session, world.env.now);
                 }
             }
-            Observation::Unfrozen { node, frozen } if *frozen > world.env.config.on_slowest_clock(world.env.config.terms.lease) => {
+            Observation::Unfrozen { node, frozen }
+                if *frozen
+                    > world
+                        .env
+                        .config
+                        .on_slowest_clock(world.env.config.terms.lease) =>
+            {
                 self.resumed_at.insert(*node, world.env.now);
             }
             Observation::LeaseChecked { node, session, .. } => {

@@ -1,6 +1,8 @@
-//! I9: the epochs of the writes that a device receives never decrease, and are never below an epoch that its fence has accepted.
+//! I9: the epochs of the writes that a device receives never decrease, and are never below an epoch
+//! that its fence has accepted.
 //!
-//! Rationale: this can be verified afterwards from a device's write log alone, without knowing which node was the rightful owner.
+//! Rationale: this can be verified afterwards from a device's write log alone, without knowing
+//! which node was the rightful owner.
 
 use super::{Invariant, ensure};
 use crate::observation::Observation;
@@ -21,9 +23,14 @@ impl Invariant for EpochsSorted {
 
     fn observe(&mut self, observation: &Observation, _world: &World) -> Result<(), String> {
         match observation {
-            Observation::FenceClaimed { device, epoch } => self.check(*device, *epoch, || format!("a claim of epoch {epoch}")),
+            Observation::FenceClaimed { device, epoch } => {
+                self.check(*device, *epoch, || format!("a claim of epoch {epoch}"))
+            }
             Observation::Wrote(write) => {
-                ensure(write.checked <= write.sent && write.sent <= write.effective, || format!("{write:?} is out of order"))?;
+                ensure(
+                    write.checked <= write.sent && write.sent <= write.effective,
+                    || format!("{write:?} is out of order"),
+                )?;
                 self.check(write.device, write.epoch, || format!("{write:?}"))
             }
             _ => Ok(()),
@@ -32,10 +39,20 @@ impl Invariant for EpochsSorted {
 }
 
 impl EpochsSorted {
-    fn check(&mut self, device: usize, epoch: Epoch, describe: impl FnOnce() -> String) -> Result<(), String> {
+    fn check(
+        &mut self,
+        device: usize,
+        epoch: Epoch,
+        describe: impl FnOnce() -> String,
+    ) -> Result<(), String> {
         let newest = self.newest.entry(device).or_default();
         let before = *newest;
         *newest = before.max(epoch);
-        ensure(epoch >= before, || format!("d{device} has seen epoch {before}, and then received {}", describe()))
+        ensure(epoch >= before, || {
+            format!(
+                "d{device} has seen epoch {before}, and then received {}",
+                describe()
+            )
+        })
     }
 }

@@ -1,11 +1,13 @@
-//! While one node is half alive, the healthy majority controls every segment that it can reach, and an uncontrolled segment raises an
-//! alarm.
+//! While one node is half alive, the healthy majority controls every segment that it can reach, and
+//! an uncontrolled segment raises an alarm.
 //!
-//! - From 10 s after the fault began until it ends, every such device is written without a pause, and commands are carried out.
-//! - Whenever a segment has not been written for 5 s, `system/not-controlled/SEGMENT` is active. If the only node that reaches the segment
-//!   is the faulty one, the alarm's text names the fault.
+//! - From 10 s after the fault began until it ends, every such device is written without a pause,
+//!   and commands are carried out.
+//! - Whenever a segment has not been written for 5 s, `system/not-controlled/SEGMENT` is active. If
+//!   the only node that reaches the segment is the faulty one, the alarm's text names the fault.
 //!
-//! The bounds are those of the default timing, so runs with a longer lease are not checked. The alarm exists from feature level 3 on.
+//! The bounds are those of the default timing, so runs with a longer lease are not checked. The
+//! alarm exists from feature level 3 on.
 
 use super::{Invariant, ensure};
 use crate::clock::SimTime;
@@ -19,12 +21,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const CONTROLLED_WITHIN: Duration = Duration::from_secs(10);
-/// The longest allowed pause between two writes. It covers a planned segment move, which waits for writes in flight and then reconnects.
+/// The longest allowed pause between two writes. It covers a planned segment move, which waits for
+/// writes in flight and then reconnects.
 const PAUSE_MAX: Duration = Duration::from_millis(1_500);
-/// The time within which an uncontrolled segment must raise its alarm. It is the threshold of 5 s, plus 1 s for the interval between checks
-/// and the commit of the report.
+/// The time within which an uncontrolled segment must raise its alarm. It is the threshold of 5 s,
+/// plus 1 s for the interval between checks and the commit of the report.
 const ALARM_WITHIN: Duration = Duration::from_secs(6);
-/// The longest allowed time from a command's commit to its outcome. It covers a planned segment move, a reading, the write and its report.
+/// The longest allowed time from a command's commit to its outcome. It covers a planned segment
+/// move, a reading, the write and its report.
 const COMMAND_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
@@ -34,7 +38,8 @@ pub(super) struct Liveness {
     /// When each device was last written.
     written: Vec<SimTime>,
     has_acknowledged: bool,
-    /// When each waiting command was last seen with its tag held. Such a command waits for the operator, by design.
+    /// When each waiting command was last seen with its tag held. Such a command waits for the
+    /// operator, by design.
     held: BTreeMap<CommandId, SimTime>,
 }
 
@@ -51,7 +56,9 @@ impl Invariant for Liveness {
             self.fault = Some((*fault, now.after(CONTROLLED_WITHIN)));
             self.written = vec![now; world.plant.devices.len()];
         }
-        let Some((fault, required_from)) = self.fault else { return Ok(()) };
+        let Some((fault, required_from)) = self.fault else {
+            return Ok(());
+        };
         let result = match observation {
             Observation::Wrote(write) => {
                 let result = self.check_device(write.device, fault, required_from, world);
@@ -65,8 +72,12 @@ impl Invariant for Liveness {
             Observation::Committed => self.check_all(fault, required_from, world),
             Observation::LastingFaultOver => {
                 self.fault = None;
-                let acknowledged = ensure(self.has_acknowledged, || "no command was accepted".to_owned());
-                self.check_all(fault, required_from, world).and(acknowledged).and_then(|()| check_cause(fault, world))
+                let acknowledged = ensure(self.has_acknowledged, || {
+                    "no command was accepted".to_owned()
+                });
+                self.check_all(fault, required_from, world)
+                    .and(acknowledged)
+                    .and_then(|()| check_cause(fault, world))
             }
             _ => Ok(()),
         };
@@ -75,48 +86,98 @@ impl Invariant for Liveness {
 }
 
 impl Liveness {
-    fn check_device(&self, device: usize, fault: HalfAlive, required_from: SimTime, world: &World) -> Result<(), String> {
+    fn check_device(
+        &self,
+        device: usize,
+        fault: HalfAlive,
+        required_from: SimTime,
+        world: &World,
+    ) -> Result<(), String> {
         let last = self.written[device];
-        let is_due =
-            world.env.now > last.after(PAUSE_MAX).max(required_from) && is_reachable(world.plant.devices[device].segment, fault, world);
-        ensure(!is_due, || format!("d{device} has not been written since {last}"))
+        let is_due = world.env.now > last.after(PAUSE_MAX).max(required_from)
+            && is_reachable(world.plant.devices[device].segment, fault, world);
+        ensure(!is_due, || {
+            format!("d{device} has not been written since {last}")
+        })
     }
 
-    fn check_all(&mut self, fault: HalfAlive, required_from: SimTime, world: &World) -> Result<(), String> {
+    fn check_all(
+        &mut self,
+        fault: HalfAlive,
+        required_from: SimTime,
+        world: &World,
+    ) -> Result<(), String> {
         let now = world.env.now;
-        (0..self.written.len()).try_for_each(|device| self.check_device(device, fault, required_from, world))?;
+        (0..self.written.len())
+            .try_for_each(|device| self.check_device(device, fault, required_from, world))?;
         for (index, segment) in world.plant.segments.iter().enumerate() {
-            let last = world.plant.devices_of(index).map(|device| self.written[device]).max().unwrap_or(now);
-            let needs_alarm = world.env.config.level >= FeatureLevel::Three && now.since(last) > ALARM_WITHIN;
+            let last = world
+                .plant
+                .devices_of(index)
+                .map(|device| self.written[device])
+                .max()
+                .unwrap_or(now);
+            let needs_alarm =
+                world.env.config.level >= FeatureLevel::Three && now.since(last) > ALARM_WITHIN;
             ensure(!needs_alarm || alarm_text(segment, world).is_some(), || {
                 format!("{segment} has been uncontrolled since {last} without an alarm")
             })?;
-            for command in world.log.reference().outstanding(segment).filter(|_| is_reachable(index, fault, world)) {
+            for command in world
+                .log
+                .reference()
+                .outstanding(segment)
+                .filter(|_| is_reachable(index, fault, world))
+            {
                 if world.log.reference().hold(&command.tag).is_some() {
                     self.held.insert(command.id, now);
                 }
-                let required_from = self.held.get(&command.id).map_or(required_from, |held| required_from.max(*held));
-                let committed = world.log.since(command.log_index - 1).next().map_or(now, |entry| entry.committed);
-                // The simulated network can deliver two writes in the wrong order. The newer command is then written, but its verification
-                // runs until its timeout, which a new owner starts again.
-                let verifying = if command.state() == CommandState::Written { TagSpec::VERIFY_TIMEOUT_DEFAULT } else { Duration::ZERO };
-                ensure(now <= committed.max(required_from).after(COMMAND_WITHIN + verifying), || {
-                    format!("the command for {} has been waiting since {committed}", command.tag)
-                })?;
+                let required_from = self
+                    .held
+                    .get(&command.id)
+                    .map_or(required_from, |held| required_from.max(*held));
+                let committed = world
+                    .log
+                    .since(command.log_index - 1)
+                    .next()
+                    .map_or(now, |entry| entry.committed);
+                // The simulated network can deliver two writes in the wrong order. The newer
+                // command is then written, but its verification runs until its timeout, which a new
+                // owner starts again.
+                let verifying = if command.state() == CommandState::Written {
+                    TagSpec::VERIFY_TIMEOUT_DEFAULT
+                } else {
+                    Duration::ZERO
+                };
+                ensure(
+                    now <= committed
+                        .max(required_from)
+                        .after(COMMAND_WITHIN + verifying),
+                    || {
+                        format!(
+                            "the command for {} has been waiting since {committed}",
+                            command.tag
+                        )
+                    },
+                )?;
             }
         }
         Ok(())
     }
 }
 
-/// Returns whether a node of a healthy majority reaches the segment. Each node of a blocked pair forms such a majority with the remaining
-/// nodes.
+/// Returns whether a node of a healthy majority reaches the segment. Each node of a blocked pair
+/// forms such a majority with the remaining nodes.
 fn is_reachable(segment: usize, fault: HalfAlive, world: &World) -> bool {
-    segment != 0 || !world.env.config.has_exclusive_segment || fault.node != 0 || matches!(fault.kind, HalfAliveKind::Pair(_))
+    segment != 0
+        || !world.env.config.has_exclusive_segment
+        || fault.node != 0
+        || matches!(fault.kind, HalfAliveKind::Pair(_))
 }
 
 fn alarm_text(segment: &str, world: &World) -> Option<String> {
-    let alarm = world.log.reference().alarm(&AlarmId::parse(&format!("system/not-controlled/{segment}"))?)?;
+    let alarm = world.log.reference().alarm(&AlarmId::parse(&format!(
+        "system/not-controlled/{segment}"
+    ))?)?;
     alarm.reported().active.map(|_| alarm.text.to_string())
 }
 
@@ -126,9 +187,16 @@ fn check_cause(fault: HalfAlive, world: &World) -> Result<(), String> {
         HalfAliveKind::HungDisk => "disk",
         HalfAliveKind::CannotApply => "apply",
         // With these faults, the node stays in control for some or all of the time.
-        HalfAliveKind::Pair(_) | HalfAliveKind::Flapping(..) | HalfAliveKind::SlowDisk(_) | HalfAliveKind::NoFiles => return Ok(()),
+        HalfAliveKind::Pair(_)
+        | HalfAliveKind::Flapping(..)
+        | HalfAliveKind::SlowDisk(_)
+        | HalfAliveKind::NoFiles => return Ok(()),
     };
     let text = alarm_text(&world.plant.segments[0], world);
-    let is_required = world.env.config.level >= FeatureLevel::Three && !is_reachable(0, fault, world);
-    ensure(!is_required || text.as_ref().is_some_and(|text| text.contains(cause)), || format!("the alarm {text:?} does not name the cause"))
+    let is_required =
+        world.env.config.level >= FeatureLevel::Three && !is_reachable(0, fault, world);
+    ensure(
+        !is_required || text.as_ref().is_some_and(|text| text.contains(cause)),
+        || format!("the alarm {text:?} does not name the cause"),
+    )
 }

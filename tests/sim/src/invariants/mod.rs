@@ -1,5 +1,6 @@
-//! The invariants that every run must satisfy, one in each file. I1 to I9 are the invariants of the ownership protocol.
-//! `tests/mutations.rs` shows that each rule of the protocol is necessary for them, by disabling it.
+//! The invariants that every run must satisfy, one in each file. I1 to I9 are the invariants of the
+//! ownership protocol. `tests/mutations.rs` shows that each rule of the protocol is necessary for
+//! them, by disabling it.
 
 mod accepted_once;
 mod expiry_in_time;
@@ -36,7 +37,8 @@ pub trait Invariant {
     fn observe(&mut self, observation: &Observation, world: &World) -> Result<(), String>;
 }
 
-/// The invariants whose bounds assume the default or a longer lease, and the long stable phase after the random faults.
+/// The invariants whose bounds assume the default or a longer lease, and the long stable phase
+/// after the random faults.
 pub(crate) const RECOVERY: [&str; 3] = ["i8_control_restored", "liveness", "settled"];
 
 /// Returns all invariants in their initial state.

@@ -1,6 +1,7 @@
 //! Under every ownership, a device is read before it is written.
 //!
-//! Rationale: after a takeover, the new owner must not write until it knows the state of the hardware.
+//! Rationale: after a takeover, the new owner must not write until it knows the state of the
+//! hardware.
 
 use super::{Invariant, ensure};
 use crate::event::Incarnation;
@@ -22,13 +23,22 @@ impl Invariant for ReadFirst {
 
     fn observe(&mut self, observation: &Observation, _world: &World) -> Result<(), String> {
         match observation {
-            Observation::FirstReading { device, node, incarnation, epoch } => {
+            Observation::FirstReading {
+                device,
+                node,
+                incarnation,
+                epoch,
+            } => {
                 self.read.insert((*device, *node, *incarnation, *epoch));
                 Ok(())
             }
             Observation::Wrote(write) => {
-                let is_read = self.read.contains(&(write.device, write.node, write.incarnation, write.epoch));
-                ensure(is_read, || format!("{write:?} took effect, but the device was not read under this epoch"))
+                let is_read =
+                    self.read
+                        .contains(&(write.device, write.node, write.incarnation, write.epoch));
+                ensure(is_read, || {
+                    format!("{write:?} took effect, but the device was not read under this epoch")
+                })
             }
             _ => Ok(()),
         }

@@ -21,17 +21,27 @@ impl Invariant for ReportsInEpoch {
     }
 
     fn observe(&mut self, observation: &Observation, world: &World) -> Result<(), String> {
-        let (Observation::Committed, Some(entry)) = (observation, world.log.newest()) else { return Ok(()) };
+        let (Observation::Committed, Some(entry)) = (observation, world.log.newest()) else {
+            return Ok(());
+        };
         let reference = world.log.reference();
         let state = |id: &CommandId| reference.command(id).map(|record| record.state());
         if let LogCommand::ReportCommands { reports, .. } = &*entry.proposed {
             for report in reports {
-                // A report does not change ownership, so this is the epoch that it was checked against.
-                let Some(record) = reference.command(&report.id) else { continue };
+                // A report does not change ownership, so this is the epoch that it was checked
+                // against.
+                let Some(record) = reference.command(&report.id) else {
+                    continue;
+                };
                 let epoch = reference.ownership(record.tag.segment()).epoch;
-                let all_stale = reports.iter().filter(|other| other.id == report.id).all(|other| other.epoch != epoch);
+                let all_stale = reports
+                    .iter()
+                    .filter(|other| other.id == report.id)
+                    .all(|other| other.epoch != epoch);
                 let before = self.states.get(&report.id).copied();
-                ensure(!all_stale || before == state(&report.id), || format!("{report:?} is stale, but was accepted"))?;
+                ensure(!all_stale || before == state(&report.id), || {
+                    format!("{report:?} is stale, but was accepted")
+                })?;
             }
         }
         for effect in &entry.applied.effects {

@@ -10,14 +10,23 @@ impl Node {
     pub(crate) fn poll_timers(&mut self, env: &mut Env) {
         let now = self.boot(env);
         for expire in self.process.timers.handle_timeout(now) {
-            env.log(|| format!("n{} proposes to end session {} of {}", self.index, expire.session, expire.node));
+            env.log(|| {
+                format!(
+                    "n{} proposes to end session {} of {}",
+                    self.index, expire.session, expire.node
+                )
+            });
             self.propose(env, ProposalKind::Other, LogCommand::from(expire));
         }
-        // This runs whenever the assignments are checked, so at least once a second. A change of assignments may also make a placement
-        // review due.
+        // This runs whenever the assignments are checked, so at least once a second. A change of
+        // assignments may also make a placement review due.
         if self.process.is_leader && self.process.hints.assignments {
             let wall = self.wall(env);
-            if self.replica.next_placement_review().is_some_and(|due| due <= wall) {
+            if self
+                .replica
+                .next_placement_review()
+                .is_some_and(|due| due <= wall)
+            {
                 self.propose(env, ProposalKind::Other, LogCommand::PlaceSegments);
             }
             if self.replica.next_deadline().is_some_and(|due| due <= wall) {

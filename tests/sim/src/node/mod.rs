@@ -1,5 +1,6 @@
-//! A simulated node: its clocks, its replica, and a process that can run, freeze and exit. All decisions come from the product's ownership
-//! logic. This module only connects that logic to the simulated world, as the product's I/O code does to the real one.
+//! A simulated node: its clocks, its replica, and a process that can run, freeze and exit. All
+//! decisions come from the product's ownership logic. This module only connects that logic to the
+//! simulated world, as the product's I/O code does to the real one.
 //!
 //! ```text
 //!            kill, stop                start: new incarnation, empty process state, same replica
@@ -54,7 +55,10 @@ pub struct Node {
 #[derive(Debug)]
 pub(crate) enum ProcessState {
     Running,
-    Frozen { since: SimTime, waiting: Vec<NodeEvent> },
+    Frozen {
+        since: SimTime,
+        waiting: Vec<NodeEvent>,
+    },
     Dead,
 }
 
@@ -108,11 +112,19 @@ impl Node {
     /// Returns whether the node believes that it may control `segment` at true time `now`.
     #[must_use]
     pub fn believes_it_controls(&self, segment: usize, now: SimTime) -> bool {
-        !self.is_dead() && self.process.owned.contains_key(&segment) && self.process.lease.may_write(self.clock.boot(now))
+        !self.is_dead()
+            && self.process.owned.contains_key(&segment)
+            && self.process.lease.may_write(self.clock.boot(now))
     }
 
     /// Delivers an event to the process. Events for an earlier incarnation are dropped.
-    pub(crate) fn deliver(&mut self, env: &mut Env, log: &Log, incarnation: Incarnation, event: NodeEvent) {
+    pub(crate) fn deliver(
+        &mut self,
+        env: &mut Env,
+        log: &Log,
+        incarnation: Incarnation,
+        event: NodeEvent,
+    ) {
         if incarnation != self.incarnation {
             return;
         }
@@ -144,11 +156,19 @@ impl Node {
         self.disk_copy = Some(self.replica.clone());
     }
 
-    /// Rolls the stopped node's disk back to its latest copy. The product would stop such a node once the rollback is detected. The
-    /// simulation has no such detection, so the node receives the lost entries again.
+    /// Rolls the stopped node's disk back to its latest copy. The product would stop such a node
+    /// once the rollback is detected. The simulation has no such detection, so the node receives
+    /// the lost entries again.
     pub(crate) fn roll_back_disk(&mut self, env: &mut Env) {
         if let Some(copy) = self.disk_copy.take() {
-            env.log(|| format!("n{} is rolled back from entry {} to {}", self.index, self.replica.applied(), copy.applied()));
+            env.log(|| {
+                format!(
+                    "n{} is rolled back from entry {} to {}",
+                    self.index,
+                    self.replica.applied(),
+                    copy.applied()
+                )
+            });
             env.counts.disk_rollbacks += 1;
             self.replica = copy;
         }
@@ -157,11 +177,16 @@ impl Node {
     pub(crate) fn freeze(&mut self, env: &mut Env) {
         env.log(|| format!("n{} freezes", self.index));
         env.counts.freezes += 1;
-        self.state = ProcessState::Frozen { since: env.now, waiting: vec![] };
+        self.state = ProcessState::Frozen {
+            since: env.now,
+            waiting: vec![],
+        };
     }
 
     pub(crate) fn unfreeze(&mut self, env: &mut Env) {
-        let ProcessState::Frozen { since, waiting } = &mut self.state else { return };
+        let ProcessState::Frozen { since, waiting } = &mut self.state else {
+            return;
+        };
         let since = *since;
         let waiting = std::mem::take(waiting);
         self.state = ProcessState::Running;
@@ -171,7 +196,10 @@ impl Node {
             let after = env.rng.us(0, 2_000);
             env.after(after, Event::Node(self.index, self.incarnation, event));
         }
-        env.observations.push(Observation::Unfrozen { node: self.index, frozen });
+        env.observations.push(Observation::Unfrozen {
+            node: self.index,
+            frozen,
+        });
     }
 
     fn handle(&mut self, env: &mut Env, log: &Log, event: NodeEvent) {
@@ -181,26 +209,39 @@ impl Node {
             NodeEvent::Wake => self.process.wake_at = None,
             NodeEvent::Apply => self.apply(env, log),
             NodeEvent::Leader(leader, term) => self.handle_leader(env, leader, term),
-            NodeEvent::ProposalResponse(proposal_id, outcome) => self.handle_proposal_outcome(env, proposal_id, outcome),
-            NodeEvent::ProposalTimeout(proposal_id) => self.handle_proposal_timeout(env, proposal_id),
+            NodeEvent::ProposalResponse(proposal_id, outcome) => {
+                self.handle_proposal_outcome(env, proposal_id, outcome)
+            }
+            NodeEvent::ProposalTimeout(proposal_id) => {
+                self.handle_proposal_timeout(env, proposal_id)
+            }
             NodeEvent::Send(request) => self.send(env, request),
-            NodeEvent::DeviceResponse(request, response) => self.handle_device_response(env, &request, response),
+            NodeEvent::DeviceResponse(request, response) => {
+                self.handle_device_response(env, &request, response)
+            }
             NodeEvent::RunDeviceOp(op) => self.run_device_op(env, op),
-            NodeEvent::Submit(client, attempt, command) => self.propose(env, outbox::ProposalKind::Client(client, attempt), command),
+            NodeEvent::Submit(client, attempt, command) => {
+                self.propose(env, outbox::ProposalKind::Client(client, attempt), command)
+            }
         }
         if !is_routine || self.process.has_work(env.now) {
             self.poll_all(env);
         }
     }
 
-    /// Returns whether an event needs no follow-up work beyond the hints that it sets. Most events are routine: entries that renew
-    /// sessions, outgoing requests, heartbeat responses, and timeouts of proposals that were already answered.
+    /// Returns whether an event needs no follow-up work beyond the hints that it sets. Most events
+    /// are routine: entries that renew sessions, outgoing requests, heartbeat responses, and
+    /// timeouts of proposals that were already answered.
     fn is_routine(&self, event: &NodeEvent) -> bool {
         match event {
             NodeEvent::Apply | NodeEvent::Send(_) => true,
             NodeEvent::RunDeviceOp(op) => matches!(op.purpose, Purpose::Heartbeat | Purpose::Poll),
-            NodeEvent::DeviceResponse(request, _) => matches!(request.op.purpose, Purpose::Heartbeat | Purpose::Poll),
-            NodeEvent::ProposalTimeout(proposal_id) => !self.process.outbox.is_in_flight(*proposal_id),
+            NodeEvent::DeviceResponse(request, _) => {
+                matches!(request.op.purpose, Purpose::Heartbeat | Purpose::Poll)
+            }
+            NodeEvent::ProposalTimeout(proposal_id) => {
+                !self.process.outbox.is_in_flight(*proposal_id)
+            }
             _ => false,
         }
     }
@@ -210,9 +251,14 @@ impl Node {
         self.process.is_apply_due = false;
         let mut renewed = Vec::new();
         for entry in log.since(self.replica.applied()) {
-            let applied = self.replica.apply(entry.stamp, LogCommand::clone(&entry.command));
+            let applied = self
+                .replica
+                .apply(entry.stamp, LogCommand::clone(&entry.command));
             if applied != entry.applied {
-                env.observations.push(Observation::Diverged { node: self.index, index: entry.stamp.index });
+                env.observations.push(Observation::Diverged {
+                    node: self.index,
+                    index: entry.stamp.index,
+                });
             }
             for effect in applied.effects {
                 match effect {
@@ -221,15 +267,21 @@ impl Node {
                         renewed.push(node);
                         self.process.hints.assignments = true;
                     }
-                    Effect::OwnershipChanged { .. } | Effect::SiteChanged => self.process.hints.assignments = true,
-                    Effect::CommandChanged { .. } | Effect::TagChanged { .. } => self.process.hints.jobs = true,
+                    Effect::OwnershipChanged { .. } | Effect::SiteChanged => {
+                        self.process.hints.assignments = true
+                    }
+                    Effect::CommandChanged { .. } | Effect::TagChanged { .. } => {
+                        self.process.hints.jobs = true
+                    }
                     _ => {}
                 }
             }
         }
         if !renewed.is_empty() {
             let now = self.boot(env);
-            self.process.timers.handle_view(self.replica.sessions(), &renewed, now);
+            self.process
+                .timers
+                .handle_view(self.replica.sessions(), &renewed, now);
         }
     }
 
@@ -241,7 +293,11 @@ impl Node {
         (process.term, process.leader_hint) = (term, Some(leader));
         process.is_leader = leader == self.index;
         let now = self.clock.boot(env.now);
-        process.timers.handle_leadership(process.is_leader, term, now);
-        process.timers.handle_view(self.replica.sessions(), &[], now);
+        process
+            .timers
+            .handle_leadership(process.is_leader, term, now);
+        process
+            .timers
+            .handle_view(self.replica.sessions(), &[], now);
     }
 }

@@ -1,5 +1,5 @@
-//! A node's proposals. Each one either gets a response or times out. Reports, which must reach the log, are proposed again until they get a
-//! response.
+//! A node's proposals. Each one either gets a response or times out. Reports, which must reach the
+//! log, are proposed again until they get a response.
 
 use super::{Node, ProcessState};
 use crate::env::Env;
@@ -53,12 +53,33 @@ impl Outbox {
 
 impl Node {
     /// Sends a proposal and starts its timeout.
-    pub(crate) fn propose(&mut self, env: &mut Env, kind: ProposalKind, command: impl Into<Arc<LogCommand>>) {
+    pub(crate) fn propose(
+        &mut self,
+        env: &mut Env,
+        kind: ProposalKind,
+        command: impl Into<Arc<LogCommand>>,
+    ) {
         let proposal_id = env.next_id();
         let command = command.into();
-        let proposal = Proposal { from: self.index, incarnation: self.incarnation, proposal_id, sent: env.now, command };
-        self.process.outbox.in_flight.insert(proposal_id, (kind, proposal.clone()));
-        env.after(PROPOSAL_TIMEOUT, Event::Node(self.index, self.incarnation, NodeEvent::ProposalTimeout(proposal_id)));
+        let proposal = Proposal {
+            from: self.index,
+            incarnation: self.incarnation,
+            proposal_id,
+            sent: env.now,
+            command,
+        };
+        self.process
+            .outbox
+            .in_flight
+            .insert(proposal_id, (kind, proposal.clone()));
+        env.after(
+            PROPOSAL_TIMEOUT,
+            Event::Node(
+                self.index,
+                self.incarnation,
+                NodeEvent::ProposalTimeout(proposal_id),
+            ),
+        );
         env.after(Duration::ZERO, Event::Propose(proposal));
     }
 
@@ -69,11 +90,17 @@ impl Node {
 
     /// Queues a report. It is retried until it is in the log, after all earlier reports.
     pub(crate) fn queue_report(&mut self, command: LogCommand) {
-        let Outbox { reports: queue, is_busy, .. } = &mut self.process.outbox;
+        let Outbox {
+            reports: queue,
+            is_busy,
+            ..
+        } = &mut self.process.outbox;
         let first_unsent = usize::from(*is_busy);
         if let LogCommand::ReportCommands { reports, .. } = &command
             && queue.len() > first_unsent
-            && let Some(LogCommand::ReportCommands { reports: waiting, .. }) = queue.back_mut()
+            && let Some(LogCommand::ReportCommands {
+                reports: waiting, ..
+            }) = queue.back_mut()
         {
             waiting.extend(reports.iter().cloned());
             return;
@@ -93,18 +120,26 @@ impl Node {
         }
     }
 
-    pub(crate) fn handle_proposal_outcome(&mut self, env: &mut Env, proposal_id: u64, outcome: ProposalOutcome) {
+    pub(crate) fn handle_proposal_outcome(
+        &mut self,
+        env: &mut Env,
+        proposal_id: u64,
+        outcome: ProposalOutcome,
+    ) {
         match outcome {
             ProposalOutcome::NotLeader => {
                 if let Some((_, proposal)) = self.process.outbox.in_flight.get(&proposal_id)
-                    && (env.config.forwards_expiries() || !matches!(*proposal.command, LogCommand::ExpireSession { .. }))
+                    && (env.config.forwards_expiries()
+                        || !matches!(*proposal.command, LogCommand::ExpireSession { .. }))
                 {
                     env.after(NOT_LEADER_RETRY_DELAY, Event::Propose(proposal.clone()));
                 }
             }
             ProposalOutcome::Applied(entry, reply) => {
                 if let Some((kind, _)) = self.process.outbox.in_flight.remove(&proposal_id) {
-                    if matches!(kind, ProposalKind::Open(_) | ProposalKind::Renew(_)) && reply.is_ok() {
+                    if matches!(kind, ProposalKind::Open(_) | ProposalKind::Renew(_))
+                        && reply.is_ok()
+                    {
                         self.process.lease.handle_committed(entry);
                     }
                     self.handle_applied(env, kind, reply);
@@ -113,18 +148,27 @@ impl Node {
         }
     }
 
-    fn handle_applied(&mut self, env: &mut Env, kind: ProposalKind, reply: Result<Reply, Rejection>) {
+    fn handle_applied(
+        &mut self,
+        env: &mut Env,
+        kind: ProposalKind,
+        reply: Result<Reply, Rejection>,
+    ) {
         let now = self.boot(env);
         match (kind, reply) {
             (ProposalKind::Open(sent), Ok(Reply::Session(session))) => {
                 env.log(|| format!("n{} holds session {session}", self.index));
                 let fence = self.process.lease.handle_opened(session, sent, now);
-                fence.into_iter().for_each(|action| self.execute_lease_action(env, action));
+                fence
+                    .into_iter()
+                    .for_each(|action| self.execute_lease_action(env, action));
                 self.process.hints.assignments = true;
             }
             (ProposalKind::Open(sent), _) => self.process.lease.handle_lost_response(sent, now),
             (ProposalKind::Renew(seq), Ok(_)) => self.process.lease.handle_renewed(seq, now),
-            (ProposalKind::Renew(seq), Err(refusal)) if refusal.code == ErrorCode::Fenced => self.process.lease.handle_fenced(seq, now),
+            (ProposalKind::Renew(seq), Err(refusal)) if refusal.code == ErrorCode::Fenced => {
+                self.process.lease.handle_fenced(seq, now)
+            }
             (ProposalKind::Release(segment, epoch), _) => {
                 self.process.released.insert((segment, epoch), false);
                 self.process.hints.assignments = true;
@@ -135,7 +179,10 @@ impl Node {
             }
             (ProposalKind::Client(client, attempt), reply) => {
                 let after = env.rng.us(100, 3_000);
-                env.after(after, Event::Client(client, ClientEvent::Response(attempt, reply)));
+                env.after(
+                    after,
+                    Event::Client(client, ClientEvent::Response(attempt, reply)),
+                );
             }
             (ProposalKind::End, _) => self.exit(env),
             (ProposalKind::Renew(_) | ProposalKind::Other, _) => {}
@@ -144,7 +191,9 @@ impl Node {
 
     /// Handles the timeout of a proposal. The proposal may still be committed, now or later.
     pub(crate) fn handle_proposal_timeout(&mut self, env: &mut Env, proposal_id: u64) {
-        let Some((kind, _)) = self.process.outbox.in_flight.remove(&proposal_id) else { return };
+        let Some((kind, _)) = self.process.outbox.in_flight.remove(&proposal_id) else {
+            return;
+        };
         let now = self.boot(env);
         match kind {
             ProposalKind::Open(sent) => self.process.lease.handle_lost_response(sent, now),

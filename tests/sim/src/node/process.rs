@@ -1,4 +1,5 @@
-//! The in-memory state of a process, and the order in which it polls its components. All of this state is lost when the process exits.
+//! The in-memory state of a process, and the order in which it polls its components. All of this
+//! state is lost when the process exits.
 
 use super::storage::Storage;
 use super::{Node, OwnedSegment};
@@ -40,7 +41,8 @@ pub(crate) struct Process {
     pub(crate) leader_hint: Option<usize>,
     /// Whether it believes that it is the leader.
     pub(crate) is_leader: bool,
-    /// The segments and epochs whose release was proposed. The value is true while the proposal has no response.
+    /// The segments and epochs whose release was proposed. The value is true while the proposal has
+    /// no response.
     pub(crate) released: BTreeMap<(usize, Epoch), bool>,
     /// Whether a planned stop is in progress: it releases everything and then exits.
     pub(crate) is_stopping: bool,
@@ -55,7 +57,8 @@ pub(crate) struct Process {
     pub(crate) due_at: SimTime,
 }
 
-/// The components that may have work to do. These are only hints: all components are checked every [`REVIEW_EVERY`] in any case.
+/// The components that may have work to do. These are only hints: all components are checked every
+/// [`REVIEW_EVERY`] in any case.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Hints {
     pub(crate) assignments: bool,
@@ -63,7 +66,10 @@ pub(crate) struct Hints {
 }
 
 impl Hints {
-    const ALL: Self = Self { assignments: true, jobs: true };
+    const ALL: Self = Self {
+        assignments: true,
+        jobs: true,
+    };
 }
 
 /// How often the process checks all components without a hint, as the product does.
@@ -99,11 +105,15 @@ impl Process {
         }
     }
 
-    /// Returns whether the process has work after a routine event, which is the case if a timer is due or a hint is set. A process without
-    /// a session always has work, because it may start read-only polling at any time. A stopping process also always has work, because it
-    /// waits for its writes in flight.
+    /// Returns whether the process has work after a routine event, which is the case if a timer is
+    /// due or a hint is set. A process without a session always has work, because it may start
+    /// read-only polling at any time. A stopping process also always has work, because it waits for
+    /// its writes in flight.
     pub(crate) fn has_work(&self, now: SimTime) -> bool {
-        now >= self.due_at || self.hints != Hints::default() || self.is_stopping || self.lease.session().is_none()
+        now >= self.due_at
+            || self.hints != Hints::default()
+            || self.is_stopping
+            || self.lease.session().is_none()
     }
 }
 
@@ -115,7 +125,11 @@ impl Node {
             self.process.review_at = now.saturating_add(REVIEW_EVERY);
             self.process.hints = Hints::ALL;
         }
-        if self.process.orphaned_writes_until.is_some_and(|at| env.now >= at) {
+        if self
+            .process
+            .orphaned_writes_until
+            .is_some_and(|at| env.now >= at)
+        {
             self.process.orphaned_writes_until = None;
             self.process.hints.assignments = true;
         }
@@ -133,10 +147,14 @@ impl Node {
 
     fn poll_lease(&mut self, env: &mut Env) {
         let now = self.boot(env);
-        self.process.lease.handle_progress(self.process.storage.stored, self.replica.applied());
+        self.process
+            .lease
+            .handle_progress(self.process.storage.stored, self.replica.applied());
         if let Some(newest) = self.replica.session(self.id) {
             let fence = self.process.lease.handle_view(newest.id, newest.alive, now);
-            fence.into_iter().for_each(|action| self.execute_lease_action(env, action));
+            fence
+                .into_iter()
+                .for_each(|action| self.execute_lease_action(env, action));
         }
         while let Some(action) = self.process.lease.handle_timeout(now) {
             self.execute_lease_action(env, action);
@@ -150,9 +168,13 @@ impl Node {
         match action {
             LeaseAction::Open { .. } => {
                 env.log(|| format!("n{} requests a session", self.index));
-                command.into_iter().for_each(|command| self.propose(env, ProposalKind::Open(now), command));
+                command
+                    .into_iter()
+                    .for_each(|command| self.propose(env, ProposalKind::Open(now), command));
             }
-            LeaseAction::Renew { seq, .. } => command.into_iter().for_each(|command| self.propose(env, ProposalKind::Renew(seq), command)),
+            LeaseAction::Renew { seq, .. } => command
+                .into_iter()
+                .for_each(|command| self.propose(env, ProposalKind::Renew(seq), command)),
             LeaseAction::GoSafe => self.go_safe(env),
             LeaseAction::Fence { reason } => {
                 env.log(|| format!("n{} is fenced: {reason}", self.index));
@@ -167,54 +189,104 @@ impl Node {
         if !std::mem::take(&mut self.process.hints.assignments) || self.process.is_stopping {
             return;
         }
-        let assignments = assignment::assignments(&self.replica, self.id, self.process.lease.session());
+        let assignments =
+            assignment::assignments(&self.replica, self.id, self.process.lease.session());
         for (index, owned) in &mut self.process.owned {
             // A successor may be withdrawn before the release was proposed.
             let assignment = assignments.get(&self.plant.segments[*index]);
-            owned.is_releasing = assignment.is_some_and(|assignment| assignment.mode == assignment::AssignmentMode::HandOver);
+            owned.is_releasing = assignment
+                .is_some_and(|assignment| assignment.mode == assignment::AssignmentMode::HandOver);
         }
         let plant = std::sync::Arc::clone(&self.plant);
-        self.process
-            .released
-            .retain(|(index, epoch), _| assignments.get(&plant.segments[*index]).is_some_and(|assignment| assignment.epoch == *epoch));
+        self.process.released.retain(|(index, epoch), _| {
+            assignments
+                .get(&plant.segments[*index])
+                .is_some_and(|assignment| assignment.epoch == *epoch)
+        });
         let released = self.process.released.clone();
         let is_binding = env.config.mutation != Some(Mutation::TakeReleaseBack);
-        let was_released = |segment: &str, epoch: Epoch| is_binding && released.contains_key(&(plant.segment(segment), epoch));
-        let owned_epochs = self.process.owned.iter().map(|(index, owned)| (self.plant.segments[*index].clone(), owned.epoch)).collect();
+        let was_released = |segment: &str, epoch: Epoch| {
+            is_binding && released.contains_key(&(plant.segment(segment), epoch))
+        };
+        let owned_epochs = self
+            .process
+            .owned
+            .iter()
+            .map(|(index, owned)| (self.plant.segments[*index].clone(), owned.epoch))
+            .collect();
         for step in assignment::steps(&assignments, &owned_epochs, was_released) {
             match step {
-                assignment::Step::Disconnect { segment, epoch } => self.stop_controlling(env, self.plant.segment(&segment), epoch),
-                assignment::Step::TakeOver { segment, epoch } => self.begin_takeover(env, self.plant.segment(&segment), epoch),
-                assignment::Step::Release { segment, epoch } => self.release(env, self.plant.segment(&segment), epoch),
+                assignment::Step::Disconnect { segment, epoch } => {
+                    self.stop_controlling(env, self.plant.segment(&segment), epoch)
+                }
+                assignment::Step::TakeOver { segment, epoch } => {
+                    self.begin_takeover(env, self.plant.segment(&segment), epoch)
+                }
+                assignment::Step::Release { segment, epoch } => {
+                    self.release(env, self.plant.segment(&segment), epoch)
+                }
             }
         }
     }
 
     /// Completes a planned stop once no write is in flight.
     fn poll_stop(&mut self, env: &mut Env) {
-        if !self.process.is_stopping || (0..self.plant.segments.len()).any(|segment| !self.has_no_writes_in_flight(env, segment)) {
+        if !self.process.is_stopping
+            || (0..self.plant.segments.len())
+                .any(|segment| !self.has_no_writes_in_flight(env, segment))
+        {
             return;
         }
         self.process.owned.clear();
         if let Some(session) = self.process.lease.close() {
             let node = self.id;
-            self.propose(env, ProposalKind::End, labkeeper_machine::LogCommand::EndSession { node, session });
+            self.propose(
+                env,
+                ProposalKind::End,
+                labkeeper_machine::LogCommand::EndSession { node, session },
+            );
         }
     }
 
     fn schedule_wake(&mut self, env: &mut Env) {
         let process = &self.process;
-        let timeouts = [process.lease.poll_timeout(), process.timers.poll_timeout(), Some(process.reach_at)];
-        let segments = process.owned.values().filter_map(OwnedSegment::poll_timeout);
-        let due = timeouts.into_iter().flatten().chain(segments).chain([process.review_at]).min();
-        let Some(due) = due.map(|due| self.clock.true_time_of(due)).into_iter().chain(process.orphaned_writes_until).min() else { return };
+        let timeouts = [
+            process.lease.poll_timeout(),
+            process.timers.poll_timeout(),
+            Some(process.reach_at),
+        ];
+        let segments = process
+            .owned
+            .values()
+            .filter_map(OwnedSegment::poll_timeout);
+        let due = timeouts
+            .into_iter()
+            .flatten()
+            .chain(segments)
+            .chain([process.review_at])
+            .min();
+        let Some(due) = due
+            .map(|due| self.clock.true_time_of(due))
+            .into_iter()
+            .chain(process.orphaned_writes_until)
+            .min()
+        else {
+            return;
+        };
         self.process.due_at = due;
         let due = due.max(env.now);
-        if self.process.wake_at.is_none_or(|at| at > due.after(Duration::from_millis(1))) {
+        if self
+            .process
+            .wake_at
+            .is_none_or(|at| at > due.after(Duration::from_millis(1)))
+        {
             // A real task runs slightly after its timer expires.
             let at = due.after(env.rng.us(10, 1_000));
             self.process.wake_at = Some(at);
-            env.at(at, Event::Node(self.index, self.incarnation, NodeEvent::Wake));
+            env.at(
+                at,
+                Event::Node(self.index, self.incarnation, NodeEvent::Wake),
+            );
         }
     }
 }

@@ -11,27 +11,51 @@ impl Node {
     pub(crate) fn update_read_only_polling(&mut self, env: &mut Env) {
         let now = self.boot(env);
         // A stopping process closes its connections.
-        self.process.read_only.handle_session(self.process.lease.session().is_some() || self.process.is_stopping, now);
+        self.process.read_only.handle_session(
+            self.process.lease.session().is_some() || self.process.is_stopping,
+            now,
+        );
         let wanted = self.process.read_only.segments(&self.replica, self.id, now);
-        let wanted: BTreeMap<usize, _> = wanted.into_iter().map(|(segment, epoch)| (self.plant.segment(&segment), epoch)).collect();
+        let wanted: BTreeMap<usize, _> = wanted
+            .into_iter()
+            .map(|(segment, epoch)| (self.plant.segment(&segment), epoch))
+            .collect();
         if wanted == self.process.read_only_segments {
             return;
         }
         let before = std::mem::replace(&mut self.process.read_only_segments, wanted.clone());
-        for (segment, epoch) in wanted.into_iter().filter(|(segment, epoch)| before.get(segment) != Some(epoch)) {
+        for (segment, epoch) in wanted
+            .into_iter()
+            .filter(|(segment, epoch)| before.get(segment) != Some(epoch))
+        {
             env.log(|| format!("n{} polls s{segment} read-only", self.index));
-            let devices: Vec<usize> = self.plant.devices_of(segment).filter(|device| self.may_connect_as_non_owner(env, *device)).collect();
+            let devices: Vec<usize> = self
+                .plant
+                .devices_of(segment)
+                .filter(|device| self.may_connect_as_non_owner(env, *device))
+                .collect();
             for device in devices {
-                let op = DeviceOp { segment, epoch, instance: 0, device, purpose: Purpose::ReadOnlyPoll };
+                let op = DeviceOp {
+                    segment,
+                    epoch,
+                    instance: 0,
+                    device,
+                    purpose: Purpose::ReadOnlyPoll,
+                };
                 let after = env.rng.us(100, 20_000);
-                env.after(after, Event::Node(self.index, self.incarnation, NodeEvent::RunDeviceOp(op)));
+                env.after(
+                    after,
+                    Event::Node(self.index, self.incarnation, NodeEvent::RunDeviceOp(op)),
+                );
             }
         }
     }
 
-    /// Returns whether this node may connect to a device that it does not control. It must not drop the owner's connection.
+    /// Returns whether this node may connect to a device that it does not control. It must not drop
+    /// the owner's connection.
     pub(crate) fn may_connect_as_non_owner(&self, env: &Env, device: usize) -> bool {
-        self.plant.devices[device].allows_other_connections || env.config.mutation == Some(Mutation::ReadEverything)
+        self.plant.devices[device].allows_other_connections
+            || env.config.mutation == Some(Mutation::ReadEverything)
     }
 
     /// Polls a device, if its segment is still polled read-only.

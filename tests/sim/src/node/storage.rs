@@ -1,4 +1,5 @@
-//! Tracks how much of the log a node has received, and how much it has stored. The two differ only if the disk is hung or slow.
+//! Tracks how much of the log a node has received, and how much it has stored. The two differ only
+//! if the disk is hung or slow.
 
 use crate::clock::SimTime;
 use labkeeper_model::{LogIndex, Progress};
@@ -21,9 +22,17 @@ impl Storage {
         if self.sync.is_none() && self.received > self.stored {
             self.sync = Some((now, self.received));
         }
-        if let Some((began, last)) = self.sync.take_if(|(began, _)| sync_time.is_some_and(|time| now.since(*began) >= time)) {
+        if let Some((began, last)) = self
+            .sync
+            .take_if(|(began, _)| sync_time.is_some_and(|time| now.since(*began) >= time))
+        {
             let [_, second, third] = self.durations;
-            *self = Self { stored: last, syncs: self.syncs + 1, durations: [second, third, now.since(began)], ..*self };
+            *self = Self {
+                stored: last,
+                syncs: self.syncs + 1,
+                durations: [second, third, now.since(began)],
+                ..*self
+            };
         }
     }
 

@@ -1,8 +1,12 @@
-//! Disables one rule at a time, and expects an invariant to detect it. An invariant that cannot be violated proves nothing (I10).
+//! Disables one rule at a time, and expects an invariant to detect it. An invariant that cannot be
+//! violated proves nothing (I10).
 //!
 //! With `LABKEEPER_ALL_FAILURES=1`, the tests count how many seeds detect each mutation.
 
-#![expect(clippy::print_stdout, reason = "prints how many seeds detected the mutation")]
+#![expect(
+    clippy::print_stdout,
+    reason = "prints how many seeds detected the mutation"
+)]
 
 use labkeeper_sim::mutation::Mutation;
 use labkeeper_sim::scenario::Scenario;
@@ -10,25 +14,60 @@ use labkeeper_sim::{RunOptions, runner};
 use std::collections::BTreeMap;
 
 /// The invariants that check the lease rules directly, at the holder and at the leader.
-const LEASE_INVARIANTS: &[&str] = &["i3_lease_before_expiry", "i5_without_quorum", "i6_after_freeze"];
-/// The invariants that check only the consequences: two nodes control a segment, or a device is written under an older epoch.
+const LEASE_INVARIANTS: &[&str] = &[
+    "i3_lease_before_expiry",
+    "i5_without_quorum",
+    "i6_after_freeze",
+];
+/// The invariants that check only the consequences: two nodes control a segment, or a device is
+/// written under an older epoch.
 const EFFECT_INVARIANTS: &[&str] = &["i1_fencing", "i2_one_owner", "i9_epochs_sorted"];
 
-/// Simulates up to `seeds_max` seeds with `mutation`, and asserts that one of `invariants` detects it.
+/// Simulates up to `seeds_max` seeds with `mutation`, and asserts that one of `invariants` detects
+/// it.
 fn assert_detected(mutation: Mutation, seeds_max: u64, invariants: &'static [&'static str]) {
     assert_detected_in(None, mutation, seeds_max, invariants);
 }
 
 /// Like [`assert_detected`], but with the single fault of `scenario` if there is one.
-fn assert_detected_in(scenario: Option<Scenario>, mutation: Mutation, seeds_max: u64, invariants: &'static [&'static str]) {
-    let failures_max = if std::env::var_os("LABKEEPER_ALL_FAILURES").is_some() { usize::MAX } else { 1 };
-    let options = RunOptions { mutation: Some(mutation), scenario, invariants, ..RunOptions::default() };
+fn assert_detected_in(
+    scenario: Option<Scenario>,
+    mutation: Mutation,
+    seeds_max: u64,
+    invariants: &'static [&'static str],
+) {
+    let failures_max = if std::env::var_os("LABKEEPER_ALL_FAILURES").is_some() {
+        usize::MAX
+    } else {
+        1
+    };
+    let options = RunOptions {
+        mutation: Some(mutation),
+        scenario,
+        invariants,
+        ..RunOptions::default()
+    };
     let summary = runner::run(0..seeds_max, options, failures_max);
     let mut found: BTreeMap<&str, u32> = BTreeMap::new();
-    summary.failed.iter().for_each(|(_, violation)| *found.entry(violation.invariant).or_default() += 1);
-    println!("{mutation:?}: {} of {} seeds, by {found:?}", summary.failed.len(), summary.runs);
-    summary.failed.iter().take(1).for_each(|(seed, violation)| println!("  seed {seed}: {violation}"));
-    assert!(!summary.failed.is_empty(), "none of {invariants:?} detected {mutation:?} in {} seeds", summary.runs);
+    summary
+        .failed
+        .iter()
+        .for_each(|(_, violation)| *found.entry(violation.invariant).or_default() += 1);
+    println!(
+        "{mutation:?}: {} of {} seeds, by {found:?}",
+        summary.failed.len(),
+        summary.runs
+    );
+    summary
+        .failed
+        .iter()
+        .take(1)
+        .for_each(|(seed, violation)| println!("  seed {seed}: {violation}"));
+    assert!(
+        !summary.failed.is_empty(),
+        "none of {invariants:?} detected {mutation:?} in {} seeds",
+        summary.runs
+    );
 }
 
 /// Asserts that disabling a lease rule is detected both directly and by its consequences.
@@ -54,18 +93,38 @@ fn detects_leader_that_keeps_old_timers() {
 
 #[test]
 fn detects_new_leader_that_restarts_its_timers() {
-    assert_detected_in(Some(Scenario::NodeDies), Mutation::RestartTimers, 400, &["expiry_in_time"]);
+    assert_detected_in(
+        Some(Scenario::NodeDies),
+        Mutation::RestartTimers,
+        400,
+        &["expiry_in_time"],
+    );
 }
 
 #[test]
 fn detects_new_leader_without_a_grace_period() {
-    assert_detected_in(Some(Scenario::LongElection), Mutation::NoGracePeriod, 400, &["healthy_keep_sessions"]);
-    assert_detected_in(Some(Scenario::SlowTransfer), Mutation::NoGracePeriod, 400, &["healthy_keep_sessions"]);
+    assert_detected_in(
+        Some(Scenario::LongElection),
+        Mutation::NoGracePeriod,
+        400,
+        &["healthy_keep_sessions"],
+    );
+    assert_detected_in(
+        Some(Scenario::SlowTransfer),
+        Mutation::NoGracePeriod,
+        400,
+        &["healthy_keep_sessions"],
+    );
 }
 
 #[test]
 fn detects_expiry_forwarded_to_the_next_leader() {
-    assert_detected_in(Some(Scenario::SlowTransfer), Mutation::ForwardExpiry, 400, &["healthy_keep_sessions"]);
+    assert_detected_in(
+        Some(Scenario::SlowTransfer),
+        Mutation::ForwardExpiry,
+        400,
+        &["healthy_keep_sessions"],
+    );
 }
 
 #[test]
@@ -130,11 +189,26 @@ fn detects_uncontrolled_segment_without_an_alarm() {
 
 #[test]
 fn detects_field_paths_that_are_not_checked() {
-    assert_detected_in(Some(Scenario::OwnerPathLost), Mutation::NoPathChecks, 30, &["field_paths"]);
-    assert_detected_in(Some(Scenario::StandbyPathsLost), Mutation::NoPathChecks, 30, &["field_paths"]);
+    assert_detected_in(
+        Some(Scenario::OwnerPathLost),
+        Mutation::NoPathChecks,
+        30,
+        &["field_paths"],
+    );
+    assert_detected_in(
+        Some(Scenario::StandbyPathsLost),
+        Mutation::NoPathChecks,
+        30,
+        &["field_paths"],
+    );
 }
 
 #[test]
 fn detects_node_that_forgets_its_field_failure() {
-    assert_detected_in(Some(Scenario::DevicesOff), Mutation::ForgetFailure, 30, &["field_paths"]);
+    assert_detected_in(
+        Some(Scenario::DevicesOff),
+        Mutation::ForgetFailure,
+        30,
+        &["field_paths"],
+    );
 }

@@ -1,13 +1,28 @@
-//! Tests the liveness checker on hand-written records: three nodes, one segment, 40 s. Times are in seconds.
+//! Tests the liveness checker on hand-written records: three nodes, one segment, 40 s. Times are in
+//! seconds.
 
 use super::*;
 
-/// Returns the record of a segment that is polled and commanded every second, except during these outages.
+/// Returns the record of a segment that is polled and commanded every second, except during these
+/// outages.
 fn record(outages: &[(i64, i64)]) -> Record {
-    let times: Vec<i64> = (0..40).filter(|at| !outages.iter().any(|(from, to)| from < at && at < to)).map(|at| at * SECOND).collect();
-    let segment = SegmentRecord { polls: times.clone(), commands: times.clone(), writes: times, connections: Vec::new() };
+    let times: Vec<i64> = (0..40)
+        .filter(|at| !outages.iter().any(|(from, to)| from < at && at < to))
+        .map(|at| at * SECOND)
+        .collect();
+    let segment = SegmentRecord {
+        polls: times.clone(),
+        commands: times.clone(),
+        writes: times,
+        connections: Vec::new(),
+    };
     let nodes = ["n1", "n2", "n3"].map(String::from).into();
-    Record { nodes, span: 0..40 * SECOND, segments: [("cryo".to_owned(), segment)].into(), alarms: Vec::new() }
+    Record {
+        nodes,
+        span: 0..40 * SECOND,
+        segments: [("cryo".to_owned(), segment)].into(),
+        alarms: Vec::new(),
+    }
 }
 
 fn with_alarm(mut record: Record, at: i64, id: &str, text: &str) -> Record {
@@ -32,7 +47,14 @@ fn faults(list: &[(&str, FaultKind, i64)]) -> Faults {
 #[track_caller]
 fn assert_violations(record: &Record, faults: &Faults, expected: &[&str]) {
     let found = violations(record, faults);
-    assert!(found.len() == expected.len() && found.iter().zip(expected).all(|(found, part)| found.contains(part)), "{found:#?}");
+    assert!(
+        found.len() == expected.len()
+            && found
+                .iter()
+                .zip(expected)
+                .all(|(found, part)| found.contains(part)),
+        "{found:#?}"
+    );
 }
 
 const UNCONTROLLED: [&str; 2] = ["was not polled", "confirmed no command"];
@@ -40,7 +62,14 @@ const UNCONTROLLED: [&str; 2] = ["was not polled", "confirmed no command"];
 #[test]
 fn control_must_return_within_ten_seconds_even_if_an_alarm_is_raised() {
     let hung = faults(&[("n1", FaultKind::Disk, 2)]);
-    let alarmed = |end| with_alarm(record(&[(2, end)]), 8, "not-controlled/cryo", "the disk of n1 hangs");
+    let alarmed = |end| {
+        with_alarm(
+            record(&[(2, end)]),
+            8,
+            "not-controlled/cryo",
+            "the disk of n1 hangs",
+        )
+    };
     assert_violations(&alarmed(12), &hung, &[]);
     assert_violations(&alarmed(13), &hung, &UNCONTROLLED);
     assert_violations(&alarmed(40), &hung, &UNCONTROLLED);
@@ -49,10 +78,24 @@ fn control_must_return_within_ten_seconds_even_if_an_alarm_is_raised() {
 #[test]
 fn polling_and_commands_are_each_required() {
     let mut unpolled = record(&[]);
-    unpolled.segments.get_mut("cryo").unwrap().polls.truncate(20);
-    assert_violations(&unpolled, &Faults::default(), &["was not polled from 19.0 s to 40.0 s"]);
+    unpolled
+        .segments
+        .get_mut("cryo")
+        .unwrap()
+        .polls
+        .truncate(20);
+    assert_violations(
+        &unpolled,
+        &Faults::default(),
+        &["was not polled from 19.0 s to 40.0 s"],
+    );
     let mut unconfirmed = record(&[]);
-    unconfirmed.segments.get_mut("cryo").unwrap().commands.clear();
+    unconfirmed
+        .segments
+        .get_mut("cryo")
+        .unwrap()
+        .commands
+        .clear();
     assert_violations(&unconfirmed, &Faults::default(), &["confirmed no command"]);
 }
 
@@ -63,13 +106,25 @@ fn control_must_stay_stable_after_recovery() {
     let mut retaken = record(&[]);
     retaken.segments.get_mut("cryo").unwrap().connections = [4, 6, 14].map(|at| at * SECOND).into();
     assert_violations(&retaken, &cut, &[]);
-    retaken.segments.get_mut("cryo").unwrap().connections.push(16 * SECOND);
+    retaken
+        .segments
+        .get_mut("cryo")
+        .unwrap()
+        .connections
+        .push(16 * SECOND);
     assert_violations(&retaken, &cut, &["is not stable"]);
 }
 
 #[test]
 fn a_new_fault_restarts_the_recovery_time_and_a_repair_does_not() {
-    assert_violations(&record(&[(20, 26)]), &faults(&[("n1", FaultKind::Cut, 2), ("n2", FaultKind::DevicesUnreachable, 20)]), &[]);
+    assert_violations(
+        &record(&[(20, 26)]),
+        &faults(&[
+            ("n1", FaultKind::Cut, 2),
+            ("n2", FaultKind::DevicesUnreachable, 20),
+        ]),
+        &[],
+    );
     let mut repaired = faults(&[("n1", FaultKind::Cut, 2)]);
     repaired.end(FaultKind::Cut, 20 * SECOND);
     assert_violations(&record(&[(20, 26)]), &repaired, &UNCONTROLLED);
@@ -89,7 +144,11 @@ fn without_a_majority_only_the_alarm_is_required_until_the_majority_returns() {
 #[test]
 fn a_blocked_pair_leaves_a_majority_until_the_third_node_fails() {
     let outage = with_alarm(record(&[(2, 40)]), 8, "no-keeper/cryo", "n2 is lost");
-    for (failed, expected) in [("n1", &UNCONTROLLED[..]), ("n2", &UNCONTROLLED), ("n3", &[])] {
+    for (failed, expected) in [
+        ("n1", &UNCONTROLLED[..]),
+        ("n2", &UNCONTROLLED),
+        ("n3", &[]),
+    ] {
         let mut faults = faults(&[(failed, FaultKind::Down, 2)]);
         faults.begin("n1", FaultKind::Cut, 2 * SECOND).peer = Some("n2".into());
         assert_violations(&outage, &faults, expected);
@@ -98,24 +157,61 @@ fn a_blocked_pair_leaves_a_majority_until_the_third_node_fails() {
 
 #[test]
 fn an_outage_needs_a_timely_alarm_with_the_segment_and_the_cause() {
-    let unreachable = faults(&["n1", "n2", "n3"].map(|node| (node, FaultKind::DevicesUnreachable, 2)));
+    let unreachable =
+        faults(&["n1", "n2", "n3"].map(|node| (node, FaultKind::DevicesUnreachable, 2)));
     for (at, id, text, expected) in [
-        (9, "not-controlled/cryo", "no node reaches its devices", &[][..]),
-        (10, "not-controlled/cryo", "no node reaches its devices", &["no alarm named it"]),
-        (8, "not-controlled/furnace", "no node reaches its devices", &["no alarm named it"]),
+        (
+            9,
+            "not-controlled/cryo",
+            "no node reaches its devices",
+            &[][..],
+        ),
+        (
+            10,
+            "not-controlled/cryo",
+            "no node reaches its devices",
+            &["no alarm named it"],
+        ),
+        (
+            8,
+            "not-controlled/furnace",
+            "no node reaches its devices",
+            &["no alarm named it"],
+        ),
         (8, "no-quorum/site", "", &["no alarm named it"]),
-        (8, "not-controlled/cryo", "a disk hangs", &["did not name the cause"]),
+        (
+            8,
+            "not-controlled/cryo",
+            "a disk hangs",
+            &["did not name the cause"],
+        ),
     ] {
-        assert_violations(&with_alarm(record(&[(2, 40)]), at, id, text), &unreachable, expected);
+        assert_violations(
+            &with_alarm(record(&[(2, 40)]), at, id, text),
+            &unreachable,
+            expected,
+        );
     }
 }
 
 #[test]
 fn the_alarm_of_a_device_counts_only_if_the_network_to_the_devices_is_at_fault() {
     for (kind, id, expected) in [
-        (FaultKind::DevicesUnreachable, "cryo/bank/comm-fault", &[][..]),
-        (FaultKind::DevicesUnreachable, "furnace/bank/comm-fault", &["no alarm named it"]),
-        (FaultKind::OutOfFiles, "cryo/bank/comm-fault", &["no alarm named it"]),
+        (
+            FaultKind::DevicesUnreachable,
+            "cryo/bank/comm-fault",
+            &[][..],
+        ),
+        (
+            FaultKind::DevicesUnreachable,
+            "furnace/bank/comm-fault",
+            &["no alarm named it"],
+        ),
+        (
+            FaultKind::OutOfFiles,
+            "cryo/bank/comm-fault",
+            &["no alarm named it"],
+        ),
     ] {
         let mut outage = with_alarm(record(&[(2, 11)]), 5, "", "");
         outage.alarms[0].id = id.into();
@@ -128,7 +224,12 @@ fn alarms_about_nodes_must_name_the_faulty_node_and_its_fault() {
     let hung = faults(&[("n1", FaultKind::Disk, 2)]);
     for (at, id, text, expected) in [
         (20, "node-stalled/n1", "its disk hangs", &[][..]),
-        (20, "node-stalled/n1", "it does not apply entries", &["wrong cause"]),
+        (
+            20,
+            "node-stalled/n1",
+            "it does not apply entries",
+            &["wrong cause"],
+        ),
         (20, "node-lost/n2", "", &["blames a healthy node"]),
         (5, "node-lost/n2", "", &[]),
     ] {
@@ -145,9 +246,11 @@ fn only_a_chattering_alarm_may_name_an_earlier_fault_of_its_node() {
     let mut faults = faults(&[("n1", FaultKind::Disk, 1)]);
     faults.end(FaultKind::Disk, 2 * SECOND);
     faults.begin("n1", FaultKind::Cut, 20 * SECOND);
-    for (text, is_chattering, expected) in
-        [("its disk hangs", true, &[][..]), ("its disk hangs", false, &["wrong cause"]), ("it cannot apply", true, &["wrong cause"])]
-    {
+    for (text, is_chattering, expected) in [
+        ("its disk hangs", true, &[][..]),
+        ("its disk hangs", false, &["wrong cause"]),
+        ("it cannot apply", true, &["wrong cause"]),
+    ] {
         let mut record = with_alarm(record(&[]), 35, "node-stalled/n1", text);
         record.alarms[0].is_chattering = is_chattering;
         assert_violations(&record, &faults, expected);

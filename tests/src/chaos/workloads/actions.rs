@@ -1,5 +1,6 @@
-//! A workload that runs actions on devices that count their writes. Each action has a unique value, and is retried under the same request
-//! id at each node in turn until it has an outcome. If a device executed an action twice, its log shows the value twice.
+//! A workload that runs actions on devices that count their writes. Each action has a unique value,
+//! and is retried under the same request id at each node in turn until it has an outcome. If a
+//! device executed an action twice, its log shows the value twice.
 //!
 //! | outcome | executions at the device |
 //! |---|---|
@@ -27,8 +28,8 @@ const PAUSE: Duration = Duration::from_millis(40);
 const WAIT_MS: u32 = 700;
 /// The deadlines of actions. A short fault can outlast the first, and no fault outlasts the second.
 const DEADLINES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
-/// How long after a fault an owner can still lose its lease because of it. This covers a lease, the guard interval and a worst-case
-/// election.
+/// How long after a fault an owner can still lose its lease because of it. This covers a lease, the
+/// guard interval and a worst-case election.
 const FAULT_EFFECT_NS: i64 = 4_000_000_000;
 
 /// An action and the outcome that its client received.
@@ -50,10 +51,17 @@ pub fn device(segment: &str) -> String {
 ///
 /// # Errors
 /// Fails if an action never gets an outcome.
-pub async fn run(nodes: &[Client], done: &watch::Receiver<bool>, first_value: u32) -> anyhow::Result<Vec<ActionRecord>> {
-    let clients = (0..CLIENTS_PER_DEVICE).flat_map(|client| SEGMENTS.into_iter().map(move |segment| (client, segment)));
+pub async fn run(
+    nodes: &[Client],
+    done: &watch::Receiver<bool>,
+    first_value: u32,
+) -> anyhow::Result<Vec<ActionRecord>> {
+    let clients = (0..CLIENTS_PER_DEVICE)
+        .flat_map(|client| SEGMENTS.into_iter().map(move |segment| (client, segment)));
     let numbered = (0_u32..).zip(clients);
-    let tasks = numbered.map(|(n, (_, segment))| run_client(nodes, done.clone(), segment, first_value + n * 10_000, n));
+    let tasks = numbered.map(|(n, (_, segment))| {
+        run_client(nodes, done.clone(), segment, first_value + n * 10_000, n)
+    });
     Ok(try_join_all(tasks).await?.into_iter().flatten().collect())
 }
 
@@ -66,19 +74,27 @@ async fn run_client(
 ) -> anyhow::Result<Vec<ActionRecord>> {
     let mut records = Vec::new();
     for number in first_value.. {
-        let deadline = SystemTime::now().duration_since(UNIX_EPOCH)? + DEADLINES[number as usize % 2];
+        let deadline =
+            SystemTime::now().duration_since(UNIX_EPOCH)? + DEADLINES[number as usize % 2];
         let request = v1::RunActionRequest {
             id: uuid::Uuid::now_v7().to_string(),
             tag: format!("{segment}/{}/do", device(segment)),
-            value: Some(v1::Value { kind: Some(v1::value::Kind::Number(number.into())) }),
+            value: Some(v1::Value {
+                kind: Some(v1::value::Kind::Number(number.into())),
+            }),
             deadline_unix_ms: i64::try_from(deadline.as_millis())?,
             actor: format!("person-{client_number}"),
             wait: v1::WaitLevel::Written.into(),
             wait_ms_max: WAIT_MS,
             ..Default::default()
         };
-        let response = call_with_retry(nodes, (client_number + number) as usize, |node| outcome(node, request.clone())).await;
-        let command = response.with_context(|| format!("action {number} of {segment}, {}", request.id))?.result?;
+        let response = call_with_retry(nodes, (client_number + number) as usize, |node| {
+            outcome(node, request.clone())
+        })
+        .await;
+        let command = response
+            .with_context(|| format!("action {number} of {segment}, {}", request.id))?
+            .result?;
         records.push(ActionRecord { number, command });
         if !pause_and_continue(&mut done, PAUSE).await {
             break;
@@ -88,16 +104,22 @@ async fn run_client(
 }
 
 /// Sends the action to one node. An action without an outcome is returned as a retryable error.
-async fn outcome(node: Client, request: v1::RunActionRequest) -> Result<v1::Command, tonic::Status> {
+async fn outcome(
+    node: Client,
+    request: v1::RunActionRequest,
+) -> Result<v1::Command, tonic::Status> {
     let response = node.commands().run_action(request).await?.into_inner();
-    let finished = response.command.filter(|command| command.state() >= CommandState::Written);
+    let finished = response
+        .command
+        .filter(|command| command.state() >= CommandState::Written);
     finished.ok_or_else(|| tonic::Status::unavailable("the action has no outcome yet"))
 }
 
 /// The owners of each segment, keyed by the start of their ownership in Unix nanoseconds.
 pub type Owners = BTreeMap<String, BTreeMap<i64, String>>;
 
-/// Returns every violation among the recorded actions. `executions` holds how often the devices executed each value.
+/// Returns every violation among the recorded actions. `executions` holds how often the devices
+/// executed each value.
 #[must_use]
 pub fn find_violations(
     sent: &[ActionRecord],
@@ -119,10 +141,9 @@ pub fn find_violations(
             violations.push(format!("action {number} was executed {execution_count} times and ended as {state:?}: {command:?}"));
         }
         if state == CommandState::Unknown {
-            violations.extend(
-                unexplained(command, owners, faults, nodes)
-                    .map(|reason| format!("action {number} has an unknown outcome, {reason}: {command:?}")),
-            );
+            violations.extend(unexplained(command, owners, faults, nodes).map(|reason| {
+                format!("action {number} has an unknown outcome, {reason}: {command:?}")
+            }));
         }
     }
     let requested: BTreeSet<u32> = sent.iter().map(|sent| sent.number).collect();
@@ -136,18 +157,31 @@ pub fn find_violations(
 }
 
 /// Returns why no fault explains an unknown outcome, or `None` if one does.
-fn unexplained(command: &v1::Command, owners: &Owners, faults: &Faults, nodes: usize) -> Option<String> {
+fn unexplained(
+    command: &v1::Command,
+    owners: &Owners,
+    faults: &Faults,
+    nodes: usize,
+) -> Option<String> {
     let time_of = |state| crate::harness::client::state_time_ns(command, state);
-    let (Some(dispatched), Some(ended)) = (time_of(CommandState::Dispatched), time_of(CommandState::Unknown)) else {
+    let (Some(dispatched), Some(ended)) = (
+        time_of(CommandState::Dispatched),
+        time_of(CommandState::Unknown),
+    ) else {
         return Some("although it was never dispatched".into());
     };
     let segment = command.tag.split('/').next().unwrap_or_default();
-    let Some(owner) = owners.get(segment).and_then(|owners| owners.range(..=dispatched).next_back()).map(|(_, owner)| owner) else {
+    let Some(owner) = owners
+        .get(segment)
+        .and_then(|owners| owners.range(..=dispatched).next_back())
+        .map(|(_, owner)| owner)
+    else {
         return Some("and the segment had no owner when it was dispatched".into());
     };
     let span = || dispatched - FAULT_EFFECT_NS..=ended;
-    let is_explained =
-        faults.of_node(owner, span()).next().is_some() || faults.lost_quorum(nodes, span()) || faults.impaired_leader(span());
+    let is_explained = faults.of_node(owner, span()).next().is_some()
+        || faults.lost_quorum(nodes, span())
+        || faults.impaired_leader(span());
     (!is_explained).then(|| format!("and {owner}, which dispatched it, had no fault"))
 }
 
@@ -159,32 +193,74 @@ mod tests {
     const S: i64 = 1_000_000_000;
 
     fn record(number: u32, state: CommandState) -> ActionRecord {
-        let step = |state: CommandState, s: i64| v1::CommandStep { state: state.into(), time_unix_ns: s * S };
-        let steps = vec![step(CommandState::Committed, 100), step(CommandState::Dispatched, 101), step(state, 104)];
+        let step = |state: CommandState, s: i64| v1::CommandStep {
+            state: state.into(),
+            time_unix_ns: s * S,
+        };
+        let steps = vec![
+            step(CommandState::Committed, 100),
+            step(CommandState::Dispatched, 101),
+            step(state, 104),
+        ];
         ActionRecord {
             number,
-            command: v1::Command { tag: "cryo/plc-cryo/do".into(), state: state.into(), steps, ..v1::Command::default() },
+            command: v1::Command {
+                tag: "cryo/plc-cryo/do".into(),
+                state: state.into(),
+                steps,
+                ..v1::Command::default()
+            },
         }
     }
 
-    fn count_violations(records: &[ActionRecord], executions: &[(u32, usize)], faulty: &[(&str, i64)]) -> usize {
-        let owners = [("cryo".to_owned(), [(90 * S, "a".to_owned()), (102 * S, "b".to_owned())].into())].into();
+    fn count_violations(
+        records: &[ActionRecord],
+        executions: &[(u32, usize)],
+        faulty: &[(&str, i64)],
+    ) -> usize {
+        let owners = [(
+            "cryo".to_owned(),
+            [(90 * S, "a".to_owned()), (102 * S, "b".to_owned())].into(),
+        )]
+        .into();
         let mut faults = Faults::default();
         for (node, s) in faulty {
             faults.begin(node, FaultKind::Frozen, s * S);
             faults.end(FaultKind::Frozen, (s + 1) * S);
         }
-        find_violations(records, &executions.iter().copied().collect(), &owners, &faults, 3).len()
+        find_violations(
+            records,
+            &executions.iter().copied().collect(),
+            &owners,
+            &faults,
+            3,
+        )
+        .len()
     }
 
     #[test]
     fn executions_must_match_the_reported_outcome() {
         use CommandState::{Expired, Failed, Written};
-        assert_eq!(count_violations(&[record(1, Written), record(2, Failed), record(3, Expired)], &[(1, 1)], &[]), 0);
+        assert_eq!(
+            count_violations(
+                &[record(1, Written), record(2, Failed), record(3, Expired)],
+                &[(1, 1)],
+                &[]
+            ),
+            0
+        );
         for (state, execution_count) in [(Written, 0), (Written, 2), (Failed, 1), (Expired, 1)] {
-            assert_eq!(count_violations(&[record(1, state)], &[(1, execution_count)], &[]), 1, "{state:?} {execution_count}");
+            assert_eq!(
+                count_violations(&[record(1, state)], &[(1, execution_count)], &[]),
+                1,
+                "{state:?} {execution_count}"
+            );
         }
-        assert_eq!(count_violations(&[record(1, Written)], &[(1, 1), (9, 1)], &[]), 1, "an action that was never requested");
+        assert_eq!(
+            count_violations(&[record(1, Written)], &[(1, 1), (9, 1)], &[]),
+            1,
+            "an action that was never requested"
+        );
     }
 
     #[test]
@@ -202,7 +278,11 @@ mod tests {
             (&[("b", 102), ("c", 104)], 1, 1),
             (&[], 1, 1),
         ] {
-            assert_eq!(count_violations(&unknown, &[(1, executions)], faulty), expected, "{faulty:?} {executions}");
+            assert_eq!(
+                count_violations(&unknown, &[(1, executions)], faulty),
+                expected,
+                "{faulty:?} {executions}"
+            );
         }
     }
 }

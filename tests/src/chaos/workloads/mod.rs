@@ -1,6 +1,6 @@
-//! Workloads that run during a fault scenario. Their operations must be neither repeated nor lost. Each workload repeats one kind of
-//! operation until the scenario ends, and records the responses. A checker then compares those with the state of the cluster and the
-//! devices.
+//! Workloads that run during a fault scenario. Their operations must be neither repeated nor lost.
+//! Each workload repeats one kind of operation until the scenario ends, and records the responses.
+//! A checker then compares those with the state of the cluster and the devices.
 //!
 //! ```text
 //!   actions             run, at most once      checked against the devices' write log and counter, and the injected faults
@@ -28,12 +28,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-/// Timeout for one node's response. A command takes milliseconds, so a node that takes this long is faulty.
+/// Timeout for one node's response. A command takes milliseconds, so a node that takes this long is
+/// faulty.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// The pause before trying the next node. It is a twentieth of the duration of an election.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Timeout for a response from any node. It covers two faults of 4 s each, a takeover, and 10 s of an unknown outcome at a device, on a
-/// busy host.
+/// Timeout for a response from any node. It covers two faults of 4 s each, a takeover, and 10 s of
+/// an unknown outcome at a device, on a busy host.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The final result of a request, after retries.
@@ -61,7 +62,11 @@ impl<T> RequestOutcome<T> {
 ///
 /// # Errors
 /// Fails if no node does so in time.
-pub async fn call_with_retry<T, F>(nodes: &[Client], first: usize, call: impl Fn(Client) -> F) -> anyhow::Result<RequestOutcome<T>>
+pub async fn call_with_retry<T, F>(
+    nodes: &[Client],
+    first: usize,
+    call: impl Fn(Client) -> F,
+) -> anyhow::Result<RequestOutcome<T>>
 where
     F: Future<Output = Result<T, Status>>,
 {
@@ -69,9 +74,21 @@ where
     let mut in_doubt = false;
     for n in first.. {
         match timeout(ATTEMPT_TIMEOUT, call(nodes[n % nodes.len()].clone())).await {
-            Ok(Ok(response)) => return Ok(RequestOutcome { result: Ok(response), in_doubt }),
-            Ok(Err(status)) if is_refusal(&status) => return Ok(RequestOutcome { result: Err(status), in_doubt }),
-            Ok(Err(status)) if started.elapsed() > RESPONSE_TIMEOUT => bail!("no node accepted or rejected the request: {status}"),
+            Ok(Ok(response)) => {
+                return Ok(RequestOutcome {
+                    result: Ok(response),
+                    in_doubt,
+                });
+            }
+            Ok(Err(status)) if is_refusal(&status) => {
+                return Ok(RequestOutcome {
+                    result: Err(status),
+                    in_doubt,
+                });
+            }
+            Ok(Err(status)) if started.elapsed() > RESPONSE_TIMEOUT => {
+                bail!("no node accepted or rejected the request: {status}")
+            }
             Err(_) if started.elapsed() > RESPONSE_TIMEOUT => bail!("no node responded"),
             _ => in_doubt = true,
         }
@@ -80,10 +97,16 @@ where
     bail!("the attempt counter overflowed")
 }
 
-/// Returns whether the error is a definitive rejection, which a retry would not change. The error of a node that is still joining, and so
-/// has no site, is not definitive.
+/// Returns whether the error is a definitive rejection, which a retry would not change. The error
+/// of a node that is still joining, and so has no site, is not definitive.
 fn is_refusal(status: &Status) -> bool {
-    let definitive = [Code::InvalidArgument, Code::FailedPrecondition, Code::NotFound, Code::AlreadyExists, Code::PermissionDenied];
+    let definitive = [
+        Code::InvalidArgument,
+        Code::FailedPrecondition,
+        Code::NotFound,
+        Code::AlreadyExists,
+        Code::PermissionDenied,
+    ];
     definitive.contains(&status.code()) && !["", "LAB4002"].contains(&lab_code(status).as_str())
 }
 

@@ -1,4 +1,5 @@
-//! A workload that shelves alarms: either briefly, so that the shelf expires, or for a long time, followed by an explicit unshelve.
+//! A workload that shelves alarms: either briefly, so that the shelf expires, or for a long time,
+//! followed by an explicit unshelve.
 
 use super::{RequestOutcome, call_with_retry, new_id, pause_and_continue, unique_marker};
 use crate::Client;
@@ -10,7 +11,8 @@ use std::fmt::Write as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 
-/// The number of alarms. It is large enough that each is shelved again only well after its previous shelf has ended.
+/// The number of alarms. It is large enough that each is shelved again only well after its previous
+/// shelf has ended.
 const ALARMS: u64 = 40;
 const DEVICE: &str = "bank-vacuum";
 /// The duration of a short shelf. It expires during the current fault or the next one.
@@ -35,10 +37,16 @@ pub struct ShelveRecord {
 /// Returns the part of a site file that configures the alarms. None of them is ever raised.
 #[must_use]
 pub fn site_toml() -> String {
-    let mut text = format!("\n[devices.{DEVICE}.tags.calm]\nregister = \"holding:26\"\ntype = \"u32\"\nalarms = [\n");
+    let mut text = format!(
+        "\n[devices.{DEVICE}.tags.calm]\nregister = \"holding:26\"\ntype = \"u32\"\nalarms = [\n"
+    );
     for n in 0..ALARMS {
         // Writing into a String cannot fail.
-        let _ = writeln!(text, "  {{ name = \"aside-{n}\", type = \"equals\", value = {}, priority = \"low\" }},", 900_000 + n);
+        let _ = writeln!(
+            text,
+            "  {{ name = \"aside-{n}\", type = \"equals\", value = {}, priority = \"low\" }},",
+            900_000 + n
+        );
     }
     text + "]\n"
 }
@@ -47,7 +55,11 @@ pub fn site_toml() -> String {
 ///
 /// # Errors
 /// Fails if no node responds.
-pub async fn run(nodes: &[Client], mut done: watch::Receiver<bool>, counter: &mut u64) -> anyhow::Result<Vec<ShelveRecord>> {
+pub async fn run(
+    nodes: &[Client],
+    mut done: watch::Receiver<bool>,
+    counter: &mut u64,
+) -> anyhow::Result<Vec<ShelveRecord>> {
     let mut records = Vec::new();
     while pause_and_continue(&mut done, PAUSE).await {
         let n = *counter;
@@ -70,7 +82,11 @@ pub async fn run(nodes: &[Client], mut done: watch::Receiver<bool>, counter: &mu
 /// Fails if an alarm stays shelved for too long.
 pub async fn wait_all_unshelved(node: &Client) -> anyhow::Result<()> {
     wait::until("every shelf to end", SHORT + wait::SOON, || async {
-        let shelved = alarms(node, &[]).await?.into_iter().filter(|alarm| alarm.shelf.is_some()).map(|alarm| alarm.alarm);
+        let shelved = alarms(node, &[])
+            .await?
+            .into_iter()
+            .filter(|alarm| alarm.shelf.is_some())
+            .map(|alarm| alarm.alarm);
         let shelved: Vec<String> = shelved.collect();
         ensure!(shelved.is_empty(), "{shelved:?}");
         Ok(())
@@ -78,25 +94,50 @@ pub async fn wait_all_unshelved(node: &Client) -> anyhow::Result<()> {
     .await
 }
 
-async fn shelve(nodes: &[Client], n: u64, path: &str, duration: Duration) -> anyhow::Result<ShelveRecord> {
+async fn shelve(
+    nodes: &[Client],
+    n: u64,
+    path: &str,
+    duration: Duration,
+) -> anyhow::Result<ShelveRecord> {
     let until = SystemTime::now().duration_since(UNIX_EPOCH)? + duration;
     let until_ns = Some(i64::try_from(until.as_nanos())?);
     let marker = unique_marker("works");
-    let request =
-        v1::ShelveAlarmRequest { alarm: path.into(), until_unix_ns: until_ns, actor: "dan".into(), reason: marker.clone(), id: new_id() };
+    let request = v1::ShelveAlarmRequest {
+        alarm: path.into(),
+        until_unix_ns: until_ns,
+        actor: "dan".into(),
+        reason: marker.clone(),
+        id: new_id(),
+    };
     let outcome = call_with_retry(nodes, usize::try_from(n)?, |node| {
         let request = request.clone();
         async move { Ok(service(&node).shelve_alarm(request).await?.into_inner()) }
     });
-    Ok(ShelveRecord { alarm: path.into(), marker, until_ns, outcome: outcome.await? })
+    Ok(ShelveRecord {
+        alarm: path.into(),
+        marker,
+        until_ns,
+        outcome: outcome.await?,
+    })
 }
 
 async fn unshelve(nodes: &[Client], n: u64, path: &str) -> anyhow::Result<ShelveRecord> {
     let marker = unique_marker("works over");
-    let request = v1::AlarmDeedRequest { alarm: path.into(), actor: "dan".into(), reason: marker.clone(), id: new_id() };
+    let request = v1::AlarmDeedRequest {
+        alarm: path.into(),
+        actor: "dan".into(),
+        reason: marker.clone(),
+        id: new_id(),
+    };
     let outcome = call_with_retry(nodes, usize::try_from(n)?, |node| {
         let request = request.clone();
         async move { Ok(service(&node).unshelve_alarm(request).await?.into_inner()) }
     });
-    Ok(ShelveRecord { alarm: path.into(), marker, until_ns: None, outcome: outcome.await? })
+    Ok(ShelveRecord {
+        alarm: path.into(),
+        marker,
+        until_ns: None,
+        outcome: outcome.await?,
+    })
 }

@@ -1,7 +1,9 @@
-//! Describes the state of a test network: which paths are cut, which connections are firewalled, and which nodes have slow links.
+//! Describes the state of a test network: which paths are cut, which connections are firewalled,
+//! and which nodes have slow links.
 //!
-//! A path leads from one endpoint to another in one direction, so a dead link is two cut paths. A firewall differs from a cut: it blocks
-//! the connections that one node opens to another, but not those opened in the opposite direction.
+//! A path leads from one endpoint to another in one direction, so a dead link is two cut paths. A
+//! firewall differs from a cut: it blocks the connections that one node opens to another, but not
+//! those opened in the opposite direction.
 //!
 //! This is plain data. The network backends enforce it, and know nothing about scenarios.
 
@@ -35,14 +37,16 @@ impl Links {
         !self.cut.contains(&path)
     }
 
-    /// Returns whether data passes along `path` on a connection that was opened from `call.0` to `call.1`.
+    /// Returns whether data passes along `path` on a connection that was opened from `call.0` to
+    /// `call.1`.
     #[must_use]
     pub fn carries(&self, call: LinkPath, path: LinkPath) -> bool {
         let is_blocked = matches!(call, (LinkEnd::Node(caller), LinkEnd::Node(callee)) if self.blocked.contains(&(caller, callee)));
         self.passes(path) && !is_blocked
     }
 
-    /// Drops all packets of the connections that `caller` opens to `callee`, including established ones.
+    /// Drops all packets of the connections that `caller` opens to `callee`, including established
+    /// ones.
     pub fn block_calls(&mut self, caller: usize, callee: usize) {
         self.blocked.insert((caller, callee));
     }
@@ -50,7 +54,11 @@ impl Links {
     /// Returns the nodes whose connections to `callee` are blocked.
     #[must_use]
     pub fn blocked_callers(&self, callee: usize) -> Vec<usize> {
-        self.blocked.iter().filter(|(_, to)| *to == callee).map(|(caller, _)| *caller).collect()
+        self.blocked
+            .iter()
+            .filter(|(_, to)| *to == callee)
+            .map(|(caller, _)| *caller)
+            .collect()
     }
 
     /// Cuts the path from `from` to `to`. The opposite direction still works.
@@ -70,7 +78,8 @@ impl Links {
         self.cut.remove(&(b, a));
     }
 
-    /// Cuts all links between nodes of different groups. A node that is in no group keeps its links.
+    /// Cuts all links between nodes of different groups. A node that is in no group keeps its
+    /// links.
     pub fn partition(&mut self, groups: &[Vec<usize>]) {
         for (index, group) in groups.iter().enumerate() {
             for other in groups[index + 1..].iter().flatten() {
@@ -81,7 +90,8 @@ impl Links {
         }
     }
 
-    /// Limits a node's traffic with other nodes to `bytes_per_s`. The limit applies to each direction separately.
+    /// Limits a node's traffic with other nodes to `bytes_per_s`. The limit applies to each
+    /// direction separately.
     pub fn limit_bandwidth(&mut self, node: usize, bytes_per_s: u32) {
         self.bandwidth_limits.insert(node, bytes_per_s);
     }
@@ -115,10 +125,23 @@ mod tests {
     fn partition_cuts_between_groups_but_not_within_them() {
         let mut links = Links::default();
         links.partition(&[vec![0], vec![1, 2]]);
-        for (from, to, passes) in [(0, 1, false), (2, 0, false), (0, 2, false), (1, 2, true), (2, 1, true)] {
-            assert_eq!(links.passes((Node(from), Node(to))), passes, "{from} to {to}");
+        for (from, to, passes) in [
+            (0, 1, false),
+            (2, 0, false),
+            (0, 2, false),
+            (1, 2, true),
+            (2, 1, true),
+        ] {
+            assert_eq!(
+                links.passes((Node(from), Node(to))),
+                passes,
+                "{from} to {to}"
+            );
         }
-        assert!(links.passes((Node(0), Field)), "the field network is separate");
+        assert!(
+            links.passes((Node(0), Field)),
+            "the field network is separate"
+        );
         links.heal();
         assert!(links.passes((Node(0), Node(1))));
     }

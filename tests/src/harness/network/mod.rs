@@ -1,8 +1,9 @@
-//! The simulated networks of a test lab: one between the nodes, and one from the nodes to the devices. Each link can be cut in either
-//! direction.
+//! The simulated networks of a test lab: one between the nodes, and one from the nodes to the
+//! devices. Each link can be cut in either direction.
 //!
-//! There are two backends. [`Namespaces`] is used if the host has root and `ip`, and [`Proxies`] otherwise. The header of each file lists
-//! its limitations. `LABKEEPER_NETWORK=namespaces` or `proxies` selects a backend.
+//! There are two backends. [`Namespaces`] is used if the host has root and `ip`, and [`Proxies`]
+//! otherwise. The header of each file lists its limitations. `LABKEEPER_NETWORK=namespaces` or
+//! `proxies` selects a backend.
 
 pub mod links;
 pub mod namespaces;
@@ -29,7 +30,8 @@ const CONTROL: u16 = 7699;
 /// Where in the network a test process runs, and how to reach it.
 #[derive(Debug)]
 pub struct NetworkLocation {
-    /// The address at which clients reach the process's first service: a node's gRPC port, or the plant's control port.
+    /// The address at which clients reach the process's first service: a node's gRPC port, or the
+    /// plant's control port.
     pub first: Port,
     /// The address at which clients reach a node's HTTP port. The plant has no second service.
     pub second: Port,
@@ -51,10 +53,18 @@ impl NetworkLocation {
     pub fn loopback() -> anyhow::Result<Self> {
         let (first, second) = (Port::reserve()?, Port::reserve()?);
         let peers = first.address();
-        Ok(Self { first, second, listen: Ipv4Addr::LOCALHOST, peers, command_prefix: Vec::new(), pid: NodePid::default() })
+        Ok(Self {
+            first,
+            second,
+            listen: Ipv4Addr::LOCALHOST,
+            peers,
+            command_prefix: Vec::new(),
+            pid: NodePid::default(),
+        })
     }
 
-    /// Returns a location at fixed loopback ports. Use it within a [`PrivateLoopback`], where no other process uses them.
+    /// Returns a location at fixed loopback ports. Use it within a [`PrivateLoopback`], where no
+    /// other process uses them.
     #[must_use]
     pub fn fixed(first: u16, second: u16) -> Self {
         let port = |number: u16| Port::fixed((Ipv4Addr::LOCALHOST, number).into());
@@ -62,7 +72,14 @@ impl NetworkLocation {
         let second = port(second);
         let listen = Ipv4Addr::LOCALHOST;
         let peers = first.address();
-        Self { first, second, listen, peers, command_prefix: Vec::new(), pid: NodePid::default() }
+        Self {
+            first,
+            second,
+            listen,
+            peers,
+            command_prefix: Vec::new(),
+            pid: NodePid::default(),
+        }
     }
 }
 
@@ -80,13 +97,20 @@ pub struct Network {
 }
 
 impl Network {
-    /// Starts a network for `count` nodes and the given devices. Also returns the locations of the plant and of each node. Logs are written
-    /// to `dir`.
+    /// Starts a network for `count` nodes and the given devices. Also returns the locations of the
+    /// plant and of each node. Logs are written to `dir`.
     ///
     /// # Errors
     /// Fails if there are no free ports, or this host does not support the requested backend.
-    #[expect(clippy::print_stdout, reason = "the test output should show which network backend was used")]
-    pub async fn start(count: usize, devices: &[SocketAddr], dir: &Path) -> anyhow::Result<(Self, NetworkLocation, Vec<NetworkLocation>)> {
+    #[expect(
+        clippy::print_stdout,
+        reason = "the test output should show which network backend was used"
+    )]
+    pub async fn start(
+        count: usize,
+        devices: &[SocketAddr],
+        dir: &Path,
+    ) -> anyhow::Result<(Self, NetworkLocation, Vec<NetworkLocation>)> {
         let requested = std::env::var("LABKEEPER_NETWORK").unwrap_or_default();
         if !["", "namespaces", "proxies"].contains(&requested.as_str()) {
             bail!("LABKEEPER_NETWORK={requested}: expected namespaces or proxies");
@@ -95,22 +119,47 @@ impl Network {
             match Namespaces::start(count, dir).await {
                 Ok(namespaces) => {
                     let (plant, nodes) = locations_in(&namespaces, count);
-                    return Ok((Self { backend: Backend::Namespaces(namespaces), links: Links::default() }, plant, nodes));
+                    return Ok((
+                        Self {
+                            backend: Backend::Namespaces(namespaces),
+                            links: Links::default(),
+                        },
+                        plant,
+                        nodes,
+                    ));
                 }
-                Err(error) if requested.is_empty() => println!("using proxies for the network: {error:#}"),
+                Err(error) if requested.is_empty() => {
+                    println!("using proxies for the network: {error:#}")
+                }
                 Err(error) => return Err(error.context("LABKEEPER_NETWORK=namespaces")),
             }
         }
-        let mut nodes: Vec<NetworkLocation> = (0..count).map(|_| NetworkLocation::loopback()).collect::<Result<_, _>>()?;
-        let proxies = Proxies::start(&nodes.iter().map(|location| location.peers).collect::<Vec<_>>(), devices)?;
+        let mut nodes: Vec<NetworkLocation> = (0..count)
+            .map(|_| NetworkLocation::loopback())
+            .collect::<Result<_, _>>()?;
+        let proxies = Proxies::start(
+            &nodes
+                .iter()
+                .map(|location| location.peers)
+                .collect::<Vec<_>>(),
+            devices,
+        )?;
         for (n, location) in nodes.iter_mut().enumerate() {
             location.peers = proxies.node_address(n);
             location.pid = proxies.pid(n);
         }
-        Ok((Self { backend: Backend::Proxies(proxies), links: Links::default() }, NetworkLocation::loopback()?, nodes))
+        Ok((
+            Self {
+                backend: Backend::Proxies(proxies),
+                links: Links::default(),
+            },
+            NetworkLocation::loopback()?,
+            nodes,
+        ))
     }
 
-    /// Returns the address at which nodes reach the device that the lab's site file puts at `configured`.
+    /// Returns the address at which nodes reach the device that the lab's site file puts at
+    /// `configured`.
     #[must_use]
     pub fn device_for_nodes(&self, configured: SocketAddr) -> SocketAddr {
         match &self.backend {
@@ -119,7 +168,8 @@ impl Network {
         }
     }
 
-    /// Returns the address at which the plant serves the device that the lab's site file puts at `configured`.
+    /// Returns the address at which the plant serves the device that the lab's site file puts at
+    /// `configured`.
     #[must_use]
     pub fn device_for_plant(&self, configured: SocketAddr) -> SocketAddr {
         match &self.backend {
@@ -144,7 +194,9 @@ impl Network {
     pub fn change(&mut self, change: impl FnOnce(&mut Links)) -> anyhow::Result<()> {
         change(&mut self.links);
         match &mut self.backend {
-            Backend::Namespaces(namespaces) => namespaces.set(&self.links).context("changing links"),
+            Backend::Namespaces(namespaces) => {
+                namespaces.set(&self.links).context("changing links")
+            }
             Backend::Proxies(proxies) => {
                 proxies.set(&self.links);
                 Ok(())
@@ -152,7 +204,8 @@ impl Network {
         }
     }
 
-    /// Resets a node's established connections to the devices. Proxies cannot do this, and leave the connections open.
+    /// Resets a node's established connections to the devices. Proxies cannot do this, and leave
+    /// the connections open.
     ///
     /// # Errors
     /// Fails if the kernel rejects the request.
@@ -163,7 +216,8 @@ impl Network {
         }
     }
 
-    /// Returns whether connecting across a cut link fails, as on a real network. With proxies the connection succeeds but carries no data.
+    /// Returns whether connecting across a cut link fails, as on a real network. With proxies the
+    /// connection succeeds but carries no data.
     #[must_use]
     pub fn loses_handshakes(&self) -> bool {
         matches!(self.backend, Backend::Namespaces(_))
@@ -177,15 +231,28 @@ impl Network {
 }
 
 fn locations_in(namespaces: &Namespaces, count: usize) -> (NetworkLocation, Vec<NetworkLocation>) {
-    let location = |clients: Ipv4Addr, first: u16, peers: Ipv4Addr, command_prefix| NetworkLocation {
-        first: Port::fixed((clients, first).into()),
-        second: Port::fixed((clients, HTTP).into()),
-        listen: Ipv4Addr::UNSPECIFIED,
-        peers: (peers, GRPC).into(),
-        command_prefix,
-        pid: NodePid::default(),
+    let location =
+        |clients: Ipv4Addr, first: u16, peers: Ipv4Addr, command_prefix| NetworkLocation {
+            first: Port::fixed((clients, first).into()),
+            second: Port::fixed((clients, HTTP).into()),
+            listen: Ipv4Addr::UNSPECIFIED,
+            peers: (peers, GRPC).into(),
+            command_prefix,
+            pid: NodePid::default(),
+        };
+    let plant = location(
+        namespaces.plant_control(),
+        CONTROL,
+        namespaces.plant_control(),
+        namespaces.plant_command_prefix(),
+    );
+    let node = |n| {
+        location(
+            namespaces.for_clients(n),
+            GRPC,
+            Namespaces::for_nodes(n),
+            namespaces.node_command_prefix(n),
+        )
     };
-    let plant = location(namespaces.plant_control(), CONTROL, namespaces.plant_control(), namespaces.plant_command_prefix());
-    let node = |n| location(namespaces.for_clients(n), GRPC, Namespaces::for_nodes(n), namespaces.node_command_prefix(n));
     (plant, (0..count).map(node).collect())
 }

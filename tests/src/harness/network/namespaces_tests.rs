@@ -1,5 +1,6 @@
-//! Tests the namespace backend. Sockets of this process stand in for two nodes and a plant: a thread enters a namespace and opens a socket,
-//! which stays in that namespace after the thread has exited.
+//! Tests the namespace backend. Sockets of this process stand in for two nodes and a plant: a
+//! thread enters a namespace and opens a socket, which stays in that namespace after the thread has
+//! exited.
 
 use super::*;
 use crate::harness::wait::SOON;
@@ -11,10 +12,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-/// How long to wait before concluding that nothing arrives. Too short a time could hide a bug, but cannot cause a false failure.
+/// How long to wait before concluding that nothing arrives. Too short a time could hide a bug, but
+/// cannot cause a false failure.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(100);
 
-fn inside<T: Send + 'static>(target: &NetNamespace, open: impl FnOnce() -> std::io::Result<T> + Send + 'static) -> T {
+fn inside<T: Send + 'static>(
+    target: &NetNamespace,
+    open: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> T {
     let namespace = std::fs::File::open(format!("/proc/{}/ns/net", target.pid())).unwrap();
     let thread = std::thread::spawn(move || {
         move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
@@ -23,7 +28,11 @@ fn inside<T: Send + 'static>(target: &NetNamespace, open: impl FnOnce() -> std::
     thread.join().unwrap()
 }
 
-async fn connect(from: &NetNamespace, to: &NetNamespace, address: Ipv4Addr) -> (TcpStream, TcpStream, SocketAddr) {
+async fn connect(
+    from: &NetNamespace,
+    to: &NetNamespace,
+    address: Ipv4Addr,
+) -> (TcpStream, TcpStream, SocketAddr) {
     let listener = inside(to, move || std::net::TcpListener::bind((address, 7600)));
     let client = inside(from, move || std::net::TcpStream::connect((address, 7600)));
     client.set_nonblocking(true).unwrap();
@@ -35,12 +44,17 @@ async fn connect(from: &NetNamespace, to: &NetNamespace, address: Ipv4Addr) -> (
 
 async fn receive(stream: &mut TcpStream) -> String {
     let mut buffer = [0; 64];
-    let len = timeout(SOON, stream.read(&mut buffer)).await.expect("something arrives").unwrap();
+    let len = timeout(SOON, stream.read(&mut buffer))
+        .await
+        .expect("something arrives")
+        .unwrap();
     String::from_utf8_lossy(&buffer[..len]).into_owned()
 }
 
 async fn receives_nothing(stream: &mut TcpStream) -> bool {
-    timeout(SILENCE_TIMEOUT, stream.read(&mut [0; 64])).await.is_err()
+    timeout(SILENCE_TIMEOUT, stream.read(&mut [0; 64]))
+        .await
+        .is_err()
 }
 
 #[tokio::test]
@@ -50,7 +64,12 @@ async fn links_are_cut_in_one_direction_and_heal() {
         return crate::skip::unsupported(format_args!("{error:#}"));
     }
     let mut namespaces = Namespaces::start(2, dir.path()).await.unwrap();
-    let (mut a, mut b, _) = connect(&namespaces.nodes[0], &namespaces.nodes[1], Namespaces::for_nodes(1)).await;
+    let (mut a, mut b, _) = connect(
+        &namespaces.nodes[0],
+        &namespaces.nodes[1],
+        Namespaces::for_nodes(1),
+    )
+    .await;
     a.write_all(b"before").await.unwrap();
     assert_eq!(receive(&mut b).await, "before");
 
@@ -58,16 +77,32 @@ async fn links_are_cut_in_one_direction_and_heal() {
     links.cut_one_way(LinkEnd::Node(0), LinkEnd::Node(1));
     namespaces.set(&links).unwrap();
     a.write_all(b"held").await.unwrap();
-    assert!(receives_nothing(&mut b).await, "b must not receive data from a");
+    assert!(
+        receives_nothing(&mut b).await,
+        "b must not receive data from a"
+    );
     b.write_all(b"heard").await.unwrap();
     assert_eq!(receive(&mut a).await, "heard");
-    let (node, mut device, peer) = connect(&namespaces.nodes[0], &namespaces.plant, Namespaces::for_devices()).await;
-    assert_eq!(peer.ip(), Namespaces::field_address(0), "the field network is separate, and the source address identifies the node");
+    let (node, mut device, peer) = connect(
+        &namespaces.nodes[0],
+        &namespaces.plant,
+        Namespaces::for_devices(),
+    )
+    .await;
+    assert_eq!(
+        peer.ip(),
+        Namespaces::field_address(0),
+        "the field network is separate, and the source address identifies the node"
+    );
 
     links.heal();
     links.cut(LinkEnd::Node(0), LinkEnd::Field);
     namespaces.set(&links).unwrap();
-    assert_eq!(receive(&mut b).await, "held", "TCP retransmits the lost data");
+    assert_eq!(
+        receive(&mut b).await,
+        "held",
+        "TCP retransmits the lost data"
+    );
     node.try_write(b"lost").unwrap();
     assert!(receives_nothing(&mut device).await);
 }
@@ -79,8 +114,18 @@ async fn firewall_blocks_established_connections_in_one_direction() {
         return crate::skip::unsupported(format_args!("{error:#}"));
     }
     let mut namespaces = Namespaces::start(2, dir.path()).await.unwrap();
-    let (mut a_calls, mut b_serves, _) = connect(&namespaces.nodes[0], &namespaces.nodes[1], Namespaces::for_nodes(1)).await;
-    let (mut b_calls, mut a_serves, _) = connect(&namespaces.nodes[1], &namespaces.nodes[0], Namespaces::for_nodes(0)).await;
+    let (mut a_calls, mut b_serves, _) = connect(
+        &namespaces.nodes[0],
+        &namespaces.nodes[1],
+        Namespaces::for_nodes(1),
+    )
+    .await;
+    let (mut b_calls, mut a_serves, _) = connect(
+        &namespaces.nodes[1],
+        &namespaces.nodes[0],
+        Namespaces::for_nodes(0),
+    )
+    .await;
     let mut links = Links::default();
     links.block_calls(0, 1);
     namespaces.set(&links).unwrap();
@@ -92,7 +137,11 @@ async fn firewall_blocks_established_connections_in_one_direction() {
     assert_eq!(receive(&mut b_calls).await, "response");
 
     namespaces.set(&Links::default()).unwrap();
-    assert_eq!(receive(&mut b_serves).await, "blocked", "TCP retransmits it");
+    assert_eq!(
+        receive(&mut b_serves).await,
+        "blocked",
+        "TCP retransmits it"
+    );
 }
 
 #[tokio::test]

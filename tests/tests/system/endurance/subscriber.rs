@@ -1,4 +1,5 @@
-//! A slow subscriber. It watches every tag on one node and reads far fewer messages than are available.
+//! A slow subscriber. It watches every tag on one node and reads far fewer messages than are
+//! available.
 
 use super::ROUND_COUNTER;
 use crate::watchers::connect;
@@ -30,14 +31,27 @@ pub(super) struct Subscriber {
 
 impl Subscriber {
     pub(super) async fn subscribe(node: &mut Node) -> anyhow::Result<Self> {
-        let stream = TagServiceClient::new(connect(node).await?).watch_tags(WatchTagsRequest::default()).await?.into_inner();
-        Ok(Self { stream, process: node.process()?.id(), ended: None, round: None, skipped: 0, skipped_before: 0 })
+        let stream = TagServiceClient::new(connect(node).await?)
+            .watch_tags(WatchTagsRequest::default())
+            .await?
+            .into_inner();
+        Ok(Self {
+            stream,
+            process: node.process()?.id(),
+            ended: None,
+            round: None,
+            skipped: 0,
+            skipped_before: 0,
+        })
     }
 
     /// Subscribes again if the node was restarted. Nothing else may end a stream.
     pub(super) async fn resubscribe_if_restarted(&mut self, node: &mut Node) -> anyhow::Result<()> {
         if node.process()?.id() != self.process {
-            *self = Self { skipped_before: self.skipped(), ..Self::subscribe(node).await? };
+            *self = Self {
+                skipped_before: self.skipped(),
+                ..Self::subscribe(node).await?
+            };
         }
         Ok(())
     }
@@ -65,9 +79,12 @@ impl Subscriber {
             }
             anyhow::Ok(())
         };
-        timeout(wait::SOON, read_all)
-            .await
-            .with_context(|| format!("{ROUND_COUNTER} is {round}, but the subscriber still has {:?}", self.round))?
+        timeout(wait::SOON, read_all).await.with_context(|| {
+            format!(
+                "{ROUND_COUNTER} is {round}, but the subscriber still has {:?}",
+                self.round
+            )
+        })?
     }
 
     /// Returns the number of samples that the node skipped because this subscriber was too slow.
@@ -76,11 +93,24 @@ impl Subscriber {
     }
 
     async fn read(&mut self) -> anyhow::Result<()> {
-        let WatchTagsResponse { readings, samples, skipped, .. } = self.stream.message().await?.context("the stream has ended")?;
+        let WatchTagsResponse {
+            readings,
+            samples,
+            skipped,
+            ..
+        } = self
+            .stream
+            .message()
+            .await?
+            .context("the stream has ended")?;
         let update = readings
             .into_iter()
             .map(|update| (update.tag, update.sample))
-            .chain(samples.into_iter().map(|update| (update.tag, update.sample)));
+            .chain(
+                samples
+                    .into_iter()
+                    .map(|update| (update.tag, update.sample)),
+            );
         for (_, sample) in update.filter(|(tag, _)| tag == ROUND_COUNTER) {
             self.round = sample.and_then(|sample| sample.value?.kind);
         }

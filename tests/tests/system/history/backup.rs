@@ -1,4 +1,5 @@
-//! Tests backup and restore of history: with `export` and `history import`, and with the copies that `[backup]` makes.
+//! Tests backup and restore of history: with `export` and `history import`, and with the copies
+//! that `[backup]` makes.
 
 use crate::backups::wait_for_transition;
 use crate::history::{TAG, set_values};
@@ -25,14 +26,32 @@ async fn record(cluster: &mut Cluster, from: i64) -> anyhow::Result<SampleHistor
     wait_for_last_value(cluster, from, 4.0).await
 }
 
-async fn wait_for_last_value(cluster: &Cluster, from: i64, value: f64) -> anyhow::Result<SampleHistory> {
-    wait_for_agreement(cluster, TAG, from, |history| history.samples.last().is_some_and(|sample| sample.value == Some(value))).await
+async fn wait_for_last_value(
+    cluster: &Cluster,
+    from: i64,
+    value: f64,
+) -> anyhow::Result<SampleHistory> {
+    wait_for_agreement(cluster, TAG, from, |history| {
+        history
+            .samples
+            .last()
+            .is_some_and(|sample| sample.value == Some(value))
+    })
+    .await
 }
 
-/// Imports data for tags that are not configured: texts that include a bad sample, and hourly rollups.
+/// Imports data for tags that are not configured: texts that include a bad sample, and hourly
+/// rollups.
 async fn store_old_rows(client: &Client, day: i64) -> anyhow::Result<()> {
-    let numbers = |numbers: [f64; 3]| numbers.iter().flat_map(|number| number.to_le_bytes()).collect::<Vec<u8>>();
-    let time_ms: Vec<u8> = (1..4).flat_map(|hour| (day + hour * HOUR_MS).to_le_bytes()).collect();
+    let numbers = |numbers: [f64; 3]| {
+        numbers
+            .iter()
+            .flat_map(|number| number.to_le_bytes())
+            .collect::<Vec<u8>>()
+    };
+    let time_ms: Vec<u8> = (1..4)
+        .flat_map(|hour| (day + hour * HOUR_MS).to_le_bytes())
+        .collect();
     let texts = v1::TagHistory {
         tag: "cryo/old/state".into(),
         r#type: "string(16)".into(),
@@ -54,9 +73,21 @@ async fn store_old_rows(client: &Client, day: i64) -> anyhow::Result<()> {
         ..Default::default()
     };
     for tag in [texts, hours] {
-        let coverage = Some(v1::HistoryCoverage { from_unix_ms: day + HOUR_MS, to_unix_ms: day + 4 * HOUR_MS, gaps: vec![] });
-        let request = v1::IngestHistoryRequest { tags: vec![tag], coverage, undeclared: true, ..Default::default() };
-        let mut responses = HistoryServiceClient::new(client.channel()).ingest_history(stream::iter([request])).await?.into_inner();
+        let coverage = Some(v1::HistoryCoverage {
+            from_unix_ms: day + HOUR_MS,
+            to_unix_ms: day + 4 * HOUR_MS,
+            gaps: vec![],
+        });
+        let request = v1::IngestHistoryRequest {
+            tags: vec![tag],
+            coverage,
+            undeclared: true,
+            ..Default::default()
+        };
+        let mut responses = HistoryServiceClient::new(client.channel())
+            .ingest_history(stream::iter([request]))
+            .await?
+            .into_inner();
         responses.message().await?.context("a response")?;
     }
     Ok(())
@@ -69,13 +100,30 @@ fn time(unix_ms: i64) -> anyhow::Result<String> {
 /// Returns the rows of the given tags as CSV.
 async fn rows(cluster: &Cluster, tags: &[&str], period: &Range<i64>) -> anyhow::Result<String> {
     let (from, to) = (time(period.start)?, time(period.end)?);
-    let args = [&["history", "--csv", "--from", &from, "--to", &to][..], tags].concat();
-    Ok(cli::run(&cluster.endpoints(), &args).await?.with_code(0)?.out)
+    let args = [
+        &["history", "--csv", "--from", &from, "--to", &to][..],
+        tags,
+    ]
+    .concat();
+    Ok(cli::run(&cluster.endpoints(), &args)
+        .await?
+        .with_code(0)?
+        .out)
 }
 
-async fn gaps(cluster: &Cluster, period: &Range<i64>) -> anyhow::Result<Vec<(i64, i64, HistoryGapReason)>> {
-    let history = query_tags(&cluster.nodes[0].client, TAG, period.clone()).await?.remove(TAG).context("the tag")?;
-    Ok(history.gaps.iter().map(|gap| (gap.from_unix_ms, gap.to_unix_ms, gap.reason())).collect())
+async fn gaps(
+    cluster: &Cluster,
+    period: &Range<i64>,
+) -> anyhow::Result<Vec<(i64, i64, HistoryGapReason)>> {
+    let history = query_tags(&cluster.nodes[0].client, TAG, period.clone())
+        .await?
+        .remove(TAG)
+        .context("the tag")?;
+    Ok(history
+        .gaps
+        .iter()
+        .map(|gap| (gap.from_unix_ms, gap.to_unix_ms, gap.reason()))
+        .collect())
 }
 
 #[tokio::test]
@@ -83,22 +131,57 @@ async fn export_imports_into_another_site_with_all_rows_and_gaps() -> anyhow::Re
     let day = (now_ms()? / DAY_MS - 3) * DAY_MS;
     let mut first = Cluster::start(1).await?;
     store_old_rows(&first.nodes[0].client, day).await?;
-    let period = day..record(&mut first, day).await?.samples.last().context("a sample")?.time_ms + 1;
-    let tags = [TAG, &format!("{TAG}@setpoint"), "cryo/old/state", "cryo/old/t"];
-    let expected = (rows(&first, &tags, &period).await?, gaps(&first, &period).await?);
+    let period = day..record(&mut first, day)
+        .await?
+        .samples
+        .last()
+        .context("a sample")?
+        .time_ms
+        + 1;
+    let tags = [
+        TAG,
+        &format!("{TAG}@setpoint"),
+        "cryo/old/state",
+        "cryo/old/t",
+    ];
+    let expected = (
+        rows(&first, &tags, &period).await?,
+        gaps(&first, &period).await?,
+    );
     for part in [",'=idle,", ",bad:timeout", ",6,mK,2,9,", "@setpoint,"] {
         ensure!(expected.0.contains(part), "no {part:?} in {expected:?}");
     }
-    ensure!(expected.1.iter().any(|gap| gap.2 == HistoryGapReason::NoOwner), "{expected:?}");
+    ensure!(
+        expected
+            .1
+            .iter()
+            .any(|gap| gap.2 == HistoryGapReason::NoOwner),
+        "{expected:?}"
+    );
     let dir = first.dir().join("export").display().to_string();
-    let export = ["export", "cryo/**", "cryo/**@setpoint", "--from", &time(period.start)?, "--to", &time(period.end)?, "--out", &dir];
+    let export = [
+        "export",
+        "cryo/**",
+        "cryo/**@setpoint",
+        "--from",
+        &time(period.start)?,
+        "--to",
+        &time(period.end)?,
+        "--out",
+        &dir,
+    ];
     cli::run(&first.endpoints(), &export).await?.with_code(0)?;
 
     let second = Cluster::start(1).await?;
     let endpoints = second.endpoints();
     let import = ["history", "import", &dir, "--undeclared"];
     let refused = cli::run(&endpoints, &import[..3]).await?.with_code(2)?;
-    ensure!(refused.err.contains("not in the site configuration: cryo/old/state, cryo/old/t"), "{refused:?}");
+    ensure!(
+        refused
+            .err
+            .contains("not in the site configuration: cryo/old/state, cryo/old/t"),
+        "{refused:?}"
+    );
     let damaged = Path::new(&dir).join("z.parquet");
     let mut bytes = std::fs::read(std::fs::read_dir(&dir)?.next().context("a file")??.path())?;
     bytes[8] ^= 0xff;
@@ -106,26 +189,47 @@ async fn export_imports_into_another_site_with_all_rows_and_gaps() -> anyhow::Re
     let refused = cli::run(&endpoints, &import).await?.with_code(2)?;
     ensure!(refused.err.contains("z.parquet"), "{refused:?}");
     std::fs::remove_file(damaged)?;
-    cli::run(&endpoints, &[&import[..], &["--dry-run"]].concat()).await?.with_code(0)?;
-    assert_eq!(rows(&second, &[TAG], &period).await?.lines().count(), 1, "nothing is imported yet");
+    cli::run(&endpoints, &[&import[..], &["--dry-run"]].concat())
+        .await?
+        .with_code(0)?;
+    assert_eq!(
+        rows(&second, &[TAG], &period).await?.lines().count(),
+        1,
+        "nothing is imported yet"
+    );
 
     // A second import changes nothing.
     for _ in 0..2 {
         cli::run(&endpoints, &import).await?.with_code(0)?;
-        assert_eq!((rows(&second, &tags, &period).await?, gaps(&second, &period).await?), expected);
+        assert_eq!(
+            (
+                rows(&second, &tags, &period).await?,
+                gaps(&second, &period).await?
+            ),
+            expected
+        );
     }
     second.finish()?;
     first.finish()
 }
 
 #[tokio::test]
-async fn backup_copies_restore_lost_history_and_a_failed_copy_raises_an_alarm() -> anyhow::Result<()> {
+async fn backup_copies_restore_lost_history_and_a_failed_copy_raises_an_alarm() -> anyhow::Result<()>
+{
     let from = now_ms()?;
     let config = "\n[backup]\nevery = \"1s\"\nhistory_dir = \"share\"\n";
-    let mut cluster = Setup::new(1, Lab::for_nodes(1)?).with_node_toml(config).start().await?;
+    let mut cluster = Setup::new(1, Lab::for_nodes(1)?)
+        .with_node_toml(config)
+        .start()
+        .await?;
     let recorded = record(&mut cluster, from).await?;
-    // The history file from before the restart is complete. The samples since the restart are still in the journal.
-    let restart = recorded.gaps.iter().find(|gap| gap.reason() == HistoryGapReason::NoOwner).context("the gap of the restart")?;
+    // The history file from before the restart is complete. The samples since the restart are still
+    // in the journal.
+    let restart = recorded
+        .gaps
+        .iter()
+        .find(|gap| gap.reason() == HistoryGapReason::NoOwner)
+        .context("the gap of the restart")?;
     let period = from..restart.from_unix_ms;
     let expected = rows(&cluster, &[TAG], &period).await?;
     ensure!(expected.contains(",2,counts,"), "{expected}");
@@ -144,11 +248,23 @@ async fn backup_copies_restore_lost_history_and_a_failed_copy_raises_an_alarm() 
     wait_for_transition(&cluster.nodes[0].client, "system/backup/lab-a", "CLEARED").await?;
 
     let other = Cluster::start(1).await?;
-    wait::until("the copies to be imported into another site", 2 * wait::SOON, || async {
-        cli::run(&other.endpoints(), &["history", "import", &copies.display().to_string()]).await?.with_code(0)?;
-        ensure!(rows(&other, &[TAG], &period).await? == expected, "the rows differ");
-        Ok(())
-    })
+    wait::until(
+        "the copies to be imported into another site",
+        2 * wait::SOON,
+        || async {
+            cli::run(
+                &other.endpoints(),
+                &["history", "import", &copies.display().to_string()],
+            )
+            .await?
+            .with_code(0)?;
+            ensure!(
+                rows(&other, &[TAG], &period).await? == expected,
+                "the rows differ"
+            );
+            Ok(())
+        },
+    )
     .await?;
     other.finish()?;
 
@@ -156,7 +272,15 @@ async fn backup_copies_restore_lost_history_and_a_failed_copy_raises_an_alarm() 
     let history = cluster.nodes[0].data_dir().join("history");
     std::fs::remove_dir_all(&history)?;
     let mut copy_back = tokio::process::Command::new("cp");
-    ensure!(copy_back.arg("-r").arg(copies.join(".")).arg(&history).status().await?.success());
+    ensure!(
+        copy_back
+            .arg("-r")
+            .arg(copies.join("."))
+            .arg(&history)
+            .status()
+            .await?
+            .success()
+    );
     cluster.nodes[0].start().await?;
     wait::until("the restored history", wait::SOON, || async {
         let found = rows(&cluster, &[TAG], &period).await?;
@@ -164,6 +288,8 @@ async fn backup_copies_restore_lost_history_and_a_failed_copy_raises_an_alarm() 
         Ok(())
     })
     .await?;
-    cli::run(&cluster.endpoints(), &["history", "verify"]).await?.with_code(0)?;
+    cli::run(&cluster.endpoints(), &["history", "verify"])
+        .await?
+        .with_code(0)?;
     cluster.finish()
 }

@@ -12,26 +12,68 @@ async fn import_reports_and_audits_replaced_measurements_or_keeps_them() -> anyh
     let cluster = Cluster::start(1).await?;
     let (endpoints, begin) = (cluster.endpoints(), now_ms()? - DAY_MS);
     set_values(&cluster.clients(), 1..3).await?;
-    let history =
-        wait_for_agreement(&cluster, TAG, begin, |history| history.samples.iter().any(|sample| sample.value == Some(2.0))).await?;
-    let measured_ms = history.samples.iter().find(|sample| sample.value == Some(2.0)).context("a sample")?.time_ms;
+    let history = wait_for_agreement(&cluster, TAG, begin, |history| {
+        history
+            .samples
+            .iter()
+            .any(|sample| sample.value == Some(2.0))
+    })
+    .await?;
+    let measured_ms = history
+        .samples
+        .iter()
+        .find(|sample| sample.value == Some(2.0))
+        .context("a sample")?
+        .time_ms;
     let path = cluster.dir().join("log.csv").display().to_string();
     std::fs::write(&path, format!("time,{TAG}\n{begin},77\n{measured_ms},77\n"))?;
     for (options, message, imported) in [
-        (&["--dry-run"][..], "1 measured samples would be replaced", 0),
+        (
+            &["--dry-run"][..],
+            "1 measured samples would be replaced",
+            0,
+        ),
         (&["--keep-existing"][..], "1 samples were left out", 1),
         (&[][..], "1 measured samples were replaced", 2),
     ] {
-        let output = cli::run(&endpoints, &[&["history", "import", &path][..], options].concat()).await?.with_code(0)?;
+        let output = cli::run(
+            &endpoints,
+            &[&["history", "import", &path][..], options].concat(),
+        )
+        .await?
+        .with_code(0)?;
         ensure!(output.err.contains(message), "{output:?}");
-        let count = output.out.split_whitespace().skip_while(|cell| *cell != TAG).nth(1);
-        ensure!(count == Some(if options.contains(&"--keep-existing") { "1" } else { "2" }), "{output:?}");
+        let count = output
+            .out
+            .split_whitespace()
+            .skip_while(|cell| *cell != TAG)
+            .nth(1);
+        ensure!(
+            count
+                == Some(if options.contains(&"--keep-existing") {
+                    "1"
+                } else {
+                    "2"
+                }),
+            "{output:?}"
+        );
         wait_for_agreement(&cluster, TAG, begin, |history| {
-            history.samples.iter().filter(|sample| sample.value == Some(77.0)).count() == imported
+            history
+                .samples
+                .iter()
+                .filter(|sample| sample.value == Some(77.0))
+                .count()
+                == imported
         })
         .await?;
-        let audit = cli::run(&endpoints, &["audit", "ls", "--json"]).await?.with_code(0)?.out;
-        ensure!(audit.contains("replaces 1 measured samples") == options.is_empty(), "{audit}");
+        let audit = cli::run(&endpoints, &["audit", "ls", "--json"])
+            .await?
+            .with_code(0)?
+            .out;
+        ensure!(
+            audit.contains("replaces 1 measured samples") == options.is_empty(),
+            "{audit}"
+        );
     }
     cluster.finish()
 }
@@ -44,10 +86,28 @@ async fn days_are_in_utc_with_a_note_unless_a_zone_is_selected() -> anyhow::Resu
         Ok(())
     })
     .await?;
-    let query = ["history", TAG, "--from", "2025-07-01", "--to", "2025-07-02", "--wide", "--every", "1d"];
-    for (options, row) in [(&[][..], "2025-07-01T00:00:00"), (&["--zone", "site"][..], "2025-06-30T22:00:00")] {
-        let output = cli::run(&cluster.endpoints(), &[&query[..], options].concat()).await?.with_code(0)?;
-        ensure!(output.out.contains(row) && output.err.contains("Europe/Berlin") == options.is_empty(), "{output:?}");
+    let query = [
+        "history",
+        TAG,
+        "--from",
+        "2025-07-01",
+        "--to",
+        "2025-07-02",
+        "--wide",
+        "--every",
+        "1d",
+    ];
+    for (options, row) in [
+        (&[][..], "2025-07-01T00:00:00"),
+        (&["--zone", "site"][..], "2025-06-30T22:00:00"),
+    ] {
+        let output = cli::run(&cluster.endpoints(), &[&query[..], options].concat())
+            .await?
+            .with_code(0)?;
+        ensure!(
+            output.out.contains(row) && output.err.contains("Europe/Berlin") == options.is_empty(),
+            "{output:?}"
+        );
     }
     cluster.finish()
 }

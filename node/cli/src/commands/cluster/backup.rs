@@ -1,4 +1,5 @@
-//! `labkeeper backup`: downloads a backup from any node, verifies a backup file, or shows its contents.
+//! `labkeeper backup`: downloads a backup from any node, verifies a backup file, or shows its
+//! contents.
 
 use super::audit::archive;
 use super::recovery::keys;
@@ -19,13 +20,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Maximum bytes read from a file, which is thirty times the largest backup. The limit keeps a disk image that is given by mistake from
-/// filling the memory.
+/// Maximum bytes read from a file, which is thirty times the largest backup. The limit keeps a disk
+/// image that is given by mistake from filling the memory.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 /// The interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-/// How long to wait for a node before also trying the next one. The delay is long because every node that gets the request builds a full
-/// backup. It stays below the 5 s that a node without a quorum waits.
+/// How long to wait for a node before also trying the next one. The delay is long because every
+/// node that gets the request builds a full backup. It stays below the 5 s that a node without a
+/// quorum waits.
 const HEDGE_DELAY: Duration = Duration::from_secs(3);
 
 /// Back up the site's state to a file, or verify or show a backup
@@ -74,19 +76,36 @@ pub(crate) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), Cl
             archive::verify(&file, &backup.1)?;
             print_summary(Output { json }, &file, &backup)
         }
-        Some(BackupCommand::Show(FileArgs { file, json })) => show(Output { json }, &file, &read(&file, program)?),
+        Some(BackupCommand::Show(FileArgs { file, json })) => {
+            show(Output { json }, &file, &read(&file, program)?)
+        }
         None => {
             let file = args.file.unwrap_or_default();
             let backup = (program.verify_backup)(&fetch(&args.client).await?);
-            let mut backup = backup
-                .map_err(|problem| CliError::failed(ErrorCode::BackupInvalid, format!("the node sent an invalid backup: {problem}")))?;
+            let mut backup = backup.map_err(|problem| {
+                CliError::failed(
+                    ErrorCode::BackupInvalid,
+                    format!("the node sent an invalid backup: {problem}"),
+                )
+            })?;
             if args.keys {
                 backup.0.sealed_keys = keys::encrypt_for_backup(&args.node.load()?, &backup.1)?;
             }
             (program.save_backup)(&file, &backup.0).map_err(|error| file_error(&file, &error))?;
             let downloaded = archive::download(&Client::new(&args.client)?, &file, &backup.1).await;
-            downloaded.inspect_err(|_| note(format!("{} was saved, but its audit archive is incomplete", file.display())))?;
-            print_summary(Output { json: args.client.json }, &file, &backup)
+            downloaded.inspect_err(|_| {
+                note(format!(
+                    "{} was saved, but its audit archive is incomplete",
+                    file.display()
+                ))
+            })?;
+            print_summary(
+                Output {
+                    json: args.client.json,
+                },
+                &file,
+                &backup,
+            )
         }
     }
 }
@@ -98,31 +117,55 @@ pub(crate) fn read(file: &Path, program: NodeProgram) -> Result<Backup, CliError
         .and_then(|open| open.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
         .map_err(|error| file_error(file, &error))?;
     let code = ErrorCode::BackupInvalid;
-    (program.verify_backup)(&bytes).map_err(|problem| CliError::usage(code, format!("{}: {problem}", file.display()), code.remedy()))
+    (program.verify_backup)(&bytes).map_err(|problem| {
+        CliError::usage(
+            code,
+            format!("{}: {problem}", file.display()),
+            code.remedy(),
+        )
+    })
 }
 
 fn file_error(file: &Path, error: &std::io::Error) -> CliError {
-    CliError::failed(ErrorCode::BackupFailed, format!("{}: {error}", file.display()))
+    CliError::failed(
+        ErrorCode::BackupFailed,
+        format!("{}: {error}", file.display()),
+    )
 }
 
-/// Downloads a backup. The timeout applies to each chunk, because the whole download takes minutes over a slow link.
+/// Downloads a backup. The timeout applies to each chunk, because the whole download takes minutes
+/// over a slow link.
 async fn fetch(args: &ClientArgs) -> Result<Vec<u8>, CliError> {
     let mut client = Client::new(args)?;
     client.hedge_delay = HEDGE_DELAY;
-    let call =
-        client.call(Retry::Idempotent, async |channel, _| RecoveryServiceClient::new(channel).get_backup(v1::GetBackupRequest {}).await);
+    let call = client.call(Retry::Idempotent, async |channel, _| {
+        RecoveryServiceClient::new(channel)
+            .get_backup(v1::GetBackupRequest {})
+            .await
+    });
     let mut chunks = call.await?.into_inner();
     let interrupted = |reason: &str| {
-        CliError::failed(ErrorCode::NodeUnreachable, format!("the download was interrupted and no file was written: {reason}"))
+        CliError::failed(
+            ErrorCode::NodeUnreachable,
+            format!("the download was interrupted and no file was written: {reason}"),
+        )
     };
     let mut bytes = Vec::new();
     let mut reported_at = Instant::now();
     loop {
-        let chunk = timeout(args.timeout, chunks.message()).await.map_err(|_| interrupted("the node stopped responding"))?;
-        let Some(chunk) = chunk.map_err(|status| interrupted(status.message()))? else { return Ok(bytes) };
+        let chunk = timeout(args.timeout, chunks.message())
+            .await
+            .map_err(|_| interrupted("the node stopped responding"))?;
+        let Some(chunk) = chunk.map_err(|status| interrupted(status.message()))? else {
+            return Ok(bytes);
+        };
         bytes.extend(chunk.data);
         if reported_at.elapsed() >= PROGRESS_INTERVAL {
-            note(format!("{} of {} kB", bytes.len() / 1_000, chunk.total_bytes / 1_000));
+            note(format!(
+                "{} of {} kB",
+                bytes.len() / 1_000,
+                chunk.total_bytes / 1_000
+            ));
             reported_at = Instant::now();
         }
     }
@@ -130,7 +173,10 @@ async fn fetch(args: &ClientArgs) -> Result<Vec<u8>, CliError> {
 
 /// Describes a backup in one line.
 pub(crate) fn describe((record, state): &Backup) -> String {
-    let (time, age) = (value::time(state.time()), value::span(clock::now().saturating_since(state.time())));
+    let (time, age) = (
+        value::time(state.time()),
+        value::span(clock::now().saturating_since(state.time())),
+    );
     let (site, entry, level) = (&state.site().name, state.applied(), state.feature_level());
     format!(
         "site {site:?} at entry {entry}, {time} ({age} old), feature level {level}, created by {} with version {}",
@@ -167,7 +213,11 @@ fn print_summary(output: Output, file: &Path, backup: &Backup) -> Result<(), Cli
     if output.json {
         return output.json(&summary_json(file, backup), JsonLayout::Document);
     }
-    output.line(format!("{}: verified; {}", file.display(), describe(backup)))
+    output.line(format!(
+        "{}: verified; {}",
+        file.display(),
+        describe(backup)
+    ))
 }
 
 fn show(output: Output, file: &Path, backup: &Backup) -> Result<(), CliError> {
@@ -186,13 +236,25 @@ fn show(output: Output, file: &Path, backup: &Backup) -> Result<(), CliError> {
             .collect();
         return output.json(&all, JsonLayout::Document);
     }
-    // Everything except the site configuration is a TOML comment, so the output is a valid site file.
+    // Everything except the site configuration is a TOML comment, so the output is a valid site
+    // file.
     let mut rows = vec![row(["#"]), row(["# SETPOINT", "VALUE", "STATE", "BY"])];
     rows.extend(state.setpoints().map(|(tag, set)| {
-        row([&format!("# {tag}"), &value::to_json(Some(&set.value)).to_string(), set.state.as_str(), &set.actor.escape_debug().to_string()])
+        row([
+            &format!("# {tag}"),
+            &value::to_json(Some(&set.value)).to_string(),
+            set.state.as_str(),
+            &set.actor.escape_debug().to_string(),
+        ])
     }));
     rows.extend([row(["#"]), row(["# ALARM", "OCCURRENCE", "STATE"])]);
-    rows.extend(alarms.map(|(id, alarm)| row([&format!("# {id}"), &alarm.occurrence.to_string(), &alarm.state().to_string()])));
+    rows.extend(alarms.map(|(id, alarm)| {
+        row([
+            &format!("# {id}"),
+            &alarm.occurrence.to_string(),
+            &alarm.state().to_string(),
+        ])
+    }));
     output.line(format!("# {}", describe(backup)))?;
     output.table(&rows)?;
     output.text(&format!("\n{}", to_toml(state.site())))

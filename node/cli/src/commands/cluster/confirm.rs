@@ -1,4 +1,5 @@
-//! `labkeeper cluster confirm`: releases the write holds on tags after an operator has checked the devices.
+//! `labkeeper cluster confirm`: releases the write holds on tags after an operator has checked the
+//! devices.
 //!
 //! | | the setpoint | the device |
 //! |---|---|---|
@@ -22,7 +23,8 @@ use serde_json::json;
 /// Arguments of `confirm`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConfirmArgs {
-    /// Tag as segment/device/tag; with --adopt or --reassert, a pattern such as 'cryo/**' is also accepted
+    /// Tag as segment/device/tag; with --adopt or --reassert, a pattern such as 'cryo/**' is also
+    /// accepted
     tag: String,
     /// Use the current readings of the held tags as their setpoints, without writing to the devices
     #[arg(long, conflicts_with = "reassert")]
@@ -52,8 +54,13 @@ impl Resolution {
         use v1::CommandState::{Unknown, Verified, Written};
         match &held.setpoint {
             Some(_) if args.adopt && held.access() == v1::Access::ReadWrite => Self::Adopt,
-            // Do not reassert a setpoint that failed or whose ramp was stopped, because the device never had that value.
-            Some(setpoint) if args.reassert && matches!(setpoint.state(), Written | Verified | Unknown) => Self::Reassert,
+            // Do not reassert a setpoint that failed or whose ramp was stopped, because the device
+            // never had that value.
+            Some(setpoint)
+                if args.reassert && matches!(setpoint.state(), Written | Verified | Unknown) =>
+            {
+                Self::Reassert
+            }
             _ => Self::Release,
         }
     }
@@ -73,22 +80,32 @@ impl Resolution {
 /// Fails if the tag name is invalid, the cluster rejects the request, or no node responds.
 pub(crate) async fn run(args: &ConfirmArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if args.adopt || args.reassert {
         return confirm_all(&client, args, output).await;
     }
     if let Err(error) = TagPath::parse(&args.tag) {
         let remedy = "`labkeeper cluster status` lists the held tags; a pattern requires --adopt or --reassert";
-        return Err(CliError::usage(ErrorCode::UnknownTag, format!("{:?}: {error}", args.tag), remedy));
+        return Err(CliError::usage(
+            ErrorCode::UnknownTag,
+            format!("{:?}: {error}", args.tag),
+            remedy,
+        ));
     }
     release(&client, args, &args.tag, false).await?;
     if output.json {
-        return output.json(&json!({ "tag": args.tag, "held": false }), JsonLayout::Document);
+        return output.json(
+            &json!({ "tag": args.tag, "held": false }),
+            JsonLayout::Document,
+        );
     }
     output.line(format!("{} may be written again", args.tag))
 }
 
-/// Resolves the holds on all tags that match the pattern. If one tag fails, the others are still processed.
+/// Resolves the holds on all tags that match the pattern. If one tag fails, the others are still
+/// processed.
 async fn confirm_all(client: &Client, args: &ConfirmArgs, output: Output) -> Result<(), CliError> {
     let pattern = std::slice::from_ref(&args.tag);
     get::check_selectors(pattern)?;
@@ -103,7 +120,10 @@ async fn confirm_all(client: &Client, args: &ConfirmArgs, output: Output) -> Res
     let mut failed = 0;
     for tag in &held {
         let resolution = Resolution::for_tag(args, tag);
-        let error = resolve(client, args, tag, resolution).await.err().map(|error| error.to_string());
+        let error = resolve(client, args, tag, resolution)
+            .await
+            .err()
+            .map(|error| error.to_string());
         failed += usize::from(error.is_some());
         if output.json {
             output.json(
@@ -111,36 +131,68 @@ async fn confirm_all(client: &Client, args: &ConfirmArgs, output: Output) -> Res
                 JsonLayout::Line,
             )?;
         } else {
-            output.line(format!("{}: {}", tag.tag, error.as_deref().unwrap_or(resolution.as_str())))?;
+            output.line(format!(
+                "{}: {}",
+                tag.tag,
+                error.as_deref().unwrap_or(resolution.as_str())
+            ))?;
         }
     }
     if failed == 0 {
         return Ok(());
     }
-    let remedy = "`labkeeper get` shows which tags are still held; use `labkeeper set` for the others";
-    Err(CliError::failed_with(ErrorCode::Held, format!("{failed} of {} tags failed", held.len()), remedy))
+    let remedy =
+        "`labkeeper get` shows which tags are still held; use `labkeeper set` for the others";
+    Err(CliError::failed_with(
+        ErrorCode::Held,
+        format!("{failed} of {} tags failed", held.len()),
+        remedy,
+    ))
 }
 
 fn table(args: &ConfirmArgs, held: &[v1::TagReading]) -> String {
     let text = |wire: Option<v1::Value>| value::to_text(value_opt(wire).ok().flatten().as_ref());
     let mut rows = vec![row(["TAG", "SETPOINT", "READING", "UNIT", "WILL BE"])];
     for tag in held {
-        let reading = tag.sample.clone().filter(|sample| sample.quality() == v1::Quality::Good).and_then(|sample| sample.value);
+        let reading = tag
+            .sample
+            .clone()
+            .filter(|sample| sample.quality() == v1::Quality::Good)
+            .and_then(|sample| sample.value);
         let setpoint = tag.setpoint.clone().and_then(|setpoint| setpoint.value);
-        rows.push(row([&tag.tag, &text(setpoint), &text(reading), &tag.unit, Resolution::for_tag(args, tag).as_str()]));
+        rows.push(row([
+            &tag.tag,
+            &text(setpoint),
+            &text(reading),
+            &tag.unit,
+            Resolution::for_tag(args, tag).as_str(),
+        ]));
     }
     columns(&rows).join("\n")
 }
 
-async fn resolve(client: &Client, args: &ConfirmArgs, held: &v1::TagReading, resolution: Resolution) -> Result<(), CliError> {
+async fn resolve(
+    client: &Client,
+    args: &ConfirmArgs,
+    held: &v1::TagReading,
+    resolution: Resolution,
+) -> Result<(), CliError> {
     release(client, args, &held.tag, resolution == Resolution::Adopt).await?;
-    let Some(setpoint) = held.setpoint.as_ref().filter(|_| resolution == Resolution::Reassert) else { return Ok(()) };
+    let Some(setpoint) = held
+        .setpoint
+        .as_ref()
+        .filter(|_| resolution == Resolution::Reassert)
+    else {
+        return Ok(());
+    };
     let request = v1::SetSetpointRequest {
         id: new_id(),
         tag: held.tag.clone(),
         value: setpoint.value.clone(),
         expected_revision: Some(setpoint.revision),
-        deadline_unix_ms: super::site_time::after(client, client.timeout()).await.as_millis(),
+        deadline_unix_ms: super::site_time::after(client, client.timeout())
+            .await
+            .as_millis(),
         wait: v1::WaitLevel::Written.into(),
         actor: args.client.actor(),
         reason: args.reason.clone(),
@@ -149,12 +201,31 @@ async fn resolve(client: &Client, args: &ConfirmArgs, held: &v1::TagReading, res
     let outcome = set::send(client, &request, WaitLevel::Written).await?;
     // A ramp that has started counts as a success, although it has not reached its target yet.
     let is_in_progress = outcome.json.state == Some(CommandState::Dispatched.as_str());
-    outcome.wait_error.filter(|_| !is_in_progress).map_or(Ok(()), |error| Err(CliError::from_wire(&error)))
+    outcome
+        .wait_error
+        .filter(|_| !is_in_progress)
+        .map_or(Ok(()), |error| Err(CliError::from_wire(&error)))
 }
 
-async fn release(client: &Client, args: &ConfirmArgs, tag: &str, adopt: bool) -> Result<(), CliError> {
-    let request =
-        v1::ConfirmHoldRequest { tag: tag.to_owned(), actor: args.client.actor(), reason: args.reason.clone(), id: new_id(), adopt };
-    client.call(Retry::Idempotent, async |channel, _| ClusterServiceClient::new(channel).confirm_hold(request.clone()).await).await?;
+async fn release(
+    client: &Client,
+    args: &ConfirmArgs,
+    tag: &str,
+    adopt: bool,
+) -> Result<(), CliError> {
+    let request = v1::ConfirmHoldRequest {
+        tag: tag.to_owned(),
+        actor: args.client.actor(),
+        reason: args.reason.clone(),
+        id: new_id(),
+        adopt,
+    };
+    client
+        .call(Retry::Idempotent, async |channel, _| {
+            ClusterServiceClient::new(channel)
+                .confirm_hold(request.clone())
+                .await
+        })
+        .await?;
     Ok(())
 }

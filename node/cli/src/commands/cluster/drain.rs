@@ -1,4 +1,5 @@
-//! `labkeeper cluster drain` and `undrain`: moves a node's segments to other nodes in a planned handover, for maintenance of its host.
+//! `labkeeper cluster drain` and `undrain`: moves a node's segments to other nodes in a planned
+//! handover, for maintenance of its host.
 //!
 //! ```text
 //! request --committed--> report each moved segment --none left, all controlled--> exit 0
@@ -73,13 +74,17 @@ struct DrainProgress {
 }
 
 impl DrainProgress {
-    /// Applies a progress message. Returns the takeovers that it completed, in the order in which the segments were assigned.
+    /// Applies a progress message. Returns the takeovers that it completed, in the order in which
+    /// the segments were assigned.
     fn update(&mut self, message: v1::DrainNodeResponse) -> Vec<v1::TakeoverStatus> {
         let mut completed = vec![];
         for takeover in message.handed_over {
             let key = (takeover.log_index, takeover.segment.clone());
             let is_controlled = takeover.enabled_ms.is_some();
-            let was_controlled = self.moved.insert(key, takeover.clone()).is_some_and(|before| before.enabled_ms.is_some());
+            let was_controlled = self
+                .moved
+                .insert(key, takeover.clone())
+                .is_some_and(|before| before.enabled_ms.is_some());
             if is_controlled && !was_controlled {
                 completed.push(takeover);
             }
@@ -91,37 +96,77 @@ impl DrainProgress {
     /// Returns the error to report unless other nodes control all of the node's segments.
     fn timeout_error(&self, node: &str, max_wait: Duration) -> Option<CliError> {
         if !self.is_known {
-            let message = format!("no node has reported the progress of the drain; {node} may still own segments");
-            return Some(CliError::failed_with(ErrorCode::WaitTimedOut, message, "check with `labkeeper cluster status`"));
+            let message = format!(
+                "no node has reported the progress of the drain; {node} may still own segments"
+            );
+            return Some(CliError::failed_with(
+                ErrorCode::WaitTimedOut,
+                message,
+                "check with `labkeeper cluster status`",
+            ));
         }
         if self.done {
             return None;
         }
         let remedy = "`labkeeper cluster status --why` shows which nodes reach the devices";
-        if let Some(returned) = self.moved.values().find(|takeover| self.remaining.contains(&takeover.segment)) {
-            let message = format!("the drain was undone: {} has returned from {} to {node}", returned.segment, returned.to);
-            return Some(CliError::failed_with(ErrorCode::NoOtherOwner, message, remedy));
+        if let Some(returned) = self
+            .moved
+            .values()
+            .find(|takeover| self.remaining.contains(&takeover.segment))
+        {
+            let message = format!(
+                "the drain was undone: {} has returned from {} to {node}",
+                returned.segment, returned.to
+            );
+            return Some(CliError::failed_with(
+                ErrorCode::NoOtherOwner,
+                message,
+                remedy,
+            ));
         }
         if self.remaining.is_empty() {
-            let unfinished =
-                self.moved.values().filter(|takeover| takeover.enabled_ms.is_none() || takeover.devices_reached < takeover.devices);
-            let segments: Vec<&str> = unfinished.map(|takeover| takeover.segment.as_str()).collect();
-            let segments = if segments.is_empty() { "a segment".to_owned() } else { segments.join(", ") };
-            let message = format!("{node} has given up {segments}, but no other node has gained control within {max_wait:?}");
+            let unfinished = self.moved.values().filter(|takeover| {
+                takeover.enabled_ms.is_none() || takeover.devices_reached < takeover.devices
+            });
+            let segments: Vec<&str> = unfinished
+                .map(|takeover| takeover.segment.as_str())
+                .collect();
+            let segments = if segments.is_empty() {
+                "a segment".to_owned()
+            } else {
+                segments.join(", ")
+            };
+            let message = format!(
+                "{node} has given up {segments}, but no other node has gained control within {max_wait:?}"
+            );
             let remedy = format!("run `labkeeper cluster undrain {node}`; {remedy}");
-            return Some(CliError::failed_with(ErrorCode::WaitTimedOut, message, &remedy));
+            return Some(CliError::failed_with(
+                ErrorCode::WaitTimedOut,
+                message,
+                &remedy,
+            ));
         }
-        let message = format!("{node} still owns {} after {max_wait:?}; it stays drained", self.remaining.join(", "));
-        Some(CliError::failed_with(ErrorCode::WaitTimedOut, message, "`labkeeper cluster status --why` shows why they have not moved"))
+        let message = format!(
+            "{node} still owns {} after {max_wait:?}; it stays drained",
+            self.remaining.join(", ")
+        );
+        Some(CliError::failed_with(
+            ErrorCode::WaitTimedOut,
+            message,
+            "`labkeeper cluster status --why` shows why they have not moved",
+        ))
     }
 }
 
 /// Runs `drain`.
 ///
 /// # Errors
-/// Fails if the cluster rejects the request, no node responds, or other nodes do not control all segments when the timeout expires.
+/// Fails if the cluster rejects the request, no node responds, or other nodes do not control all
+/// segments when the timeout expires.
 pub(crate) async fn drain(args: &DrainArgs) -> Result<(), CliError> {
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     let max_wait = args.client.timeout.min(WAIT_MAX);
     let client = Client::with_endpoints(args.client.endpoint.clone(), max_wait + GRACE)?;
     let mut progress = DrainProgress::default();
@@ -139,19 +184,32 @@ pub(crate) async fn drain(args: &DrainArgs) -> Result<(), CliError> {
     let timeout_error = progress.timeout_error(&args.node, max_wait);
     if output.json {
         let handed_over = progress.moved.into_values().map(Into::into).collect();
-        let json = DrainJson { node: args.node.clone(), done: progress.done, left: progress.remaining, handed_over };
+        let json = DrainJson {
+            node: args.node.clone(),
+            done: progress.done,
+            left: progress.remaining,
+            handed_over,
+        };
         output.json(&json, JsonLayout::Document)?;
     } else if timeout_error.is_none() {
-        for takeover in progress.moved.values().filter(|takeover| takeover.enabled_ms.is_none()) {
+        for takeover in progress
+            .moved
+            .values()
+            .filter(|takeover| takeover.enabled_ms.is_none())
+        {
             output.line(status::describe_takeover(takeover))?;
         }
-        output.line(format!("{0} owns no segments and gets none until you run `labkeeper cluster undrain {0}`", args.node))?;
+        output.line(format!(
+            "{0} owns no segments and gets none until you run `labkeeper cluster undrain {0}`",
+            args.node
+        ))?;
     }
     timeout_error.map_or(Ok(()), Err)
 }
 
-/// Starts the drain and passes each message to `on_message`, until that returns `true` or the node closes the stream. A broken stream is
-/// reopened at any node, which is safe because draining is idempotent.
+/// Starts the drain and passes each message to `on_message`, until that returns `true` or the node
+/// closes the stream. A broken stream is reopened at any node, which is safe because draining is
+/// idempotent.
 async fn follow(
     client: &Client,
     args: &DrainArgs,
@@ -159,7 +217,12 @@ async fn follow(
     mut on_message: impl FnMut(v1::DrainNodeResponse) -> Result<bool, CliError>,
 ) -> Result<(), CliError> {
     loop {
-        let mut stream = open(client, args, deadline.saturating_duration_since(Instant::now())).await?;
+        let mut stream = open(
+            client,
+            args,
+            deadline.saturating_duration_since(Instant::now()),
+        )
+        .await?;
         let stream_error = loop {
             match stream.message().await {
                 Ok(Some(message)) => {
@@ -174,24 +237,35 @@ async fn follow(
         if Instant::now() >= deadline {
             return Ok(());
         }
-        note(format!("drain: the stream was interrupted ({}); reconnecting", stream_error.message()));
+        note(format!(
+            "drain: the stream was interrupted ({}); reconnecting",
+            stream_error.message()
+        ));
     }
 }
 
-async fn open(client: &Client, args: &DrainArgs, wait: Duration) -> Result<Streaming<v1::DrainNodeResponse>, Failure> {
+async fn open(
+    client: &Client,
+    args: &DrainArgs,
+    wait: Duration,
+) -> Result<Streaming<v1::DrainNodeResponse>, Failure> {
     let request = v1::DrainNodeRequest {
         follow_entry: 0,
         partly: false,
         node: args.node.clone(),
         actor: args.client.actor(),
         reason: args.reason.clone(),
-        // The wait is at most ten minutes, so it fits in a `u32`. Zero would select the node's default.
+        // The wait is at most ten minutes, so it fits in a `u32`. Zero would select the node's
+        // default.
         wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1),
         id: new_id(),
     };
     client
         .call(Retry::Idempotent, async |channel, _| {
-            ClusterServiceClient::new(channel).drain_node(request.clone()).await.map(Response::into_inner)
+            ClusterServiceClient::new(channel)
+                .drain_node(request.clone())
+                .await
+                .map(Response::into_inner)
         })
         .await
 }
@@ -201,13 +275,27 @@ async fn open(client: &Client, args: &DrainArgs, wait: Duration) -> Result<Strea
 /// # Errors
 /// Fails if the cluster rejects the request or no node responds.
 pub(crate) async fn undrain(args: &UndrainArgs) -> Result<(), CliError> {
-    let request = v1::UndrainNodeRequest { node: args.node.clone(), actor: args.client.actor(), reason: args.reason.clone(), id: new_id() };
+    let request = v1::UndrainNodeRequest {
+        node: args.node.clone(),
+        actor: args.client.actor(),
+        reason: args.reason.clone(),
+        id: new_id(),
+    };
     Client::new(&args.client)?
-        .call(Retry::Idempotent, async |channel, _| ClusterServiceClient::new(channel).undrain_node(request.clone()).await)
+        .call(Retry::Idempotent, async |channel, _| {
+            ClusterServiceClient::new(channel)
+                .undrain_node(request.clone())
+                .await
+        })
         .await?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        return output.json(&json!({ "node": args.node, "draining": false }), JsonLayout::Document);
+        return output.json(
+            &json!({ "node": args.node, "draining": false }),
+            JsonLayout::Document,
+        );
     }
     output.line(format!("{} may own segments again", args.node))
 }
@@ -217,30 +305,71 @@ mod tests {
     use super::super::status::sample::takeover;
     use super::*;
 
-    fn message(left: &[&str], handed_over: Vec<v1::TakeoverStatus>, done: bool) -> v1::DrainNodeResponse {
-        v1::DrainNodeResponse { left: left.iter().map(|name| (*name).to_owned()).collect(), handed_over, done }
+    fn message(
+        left: &[&str],
+        handed_over: Vec<v1::TakeoverStatus>,
+        done: bool,
+    ) -> v1::DrainNodeResponse {
+        v1::DrainNodeResponse {
+            left: left.iter().map(|name| (*name).to_owned()).collect(),
+            handed_over,
+            done,
+        }
     }
 
     #[test]
     fn each_segment_is_reported_once_when_control_resumes() {
         let mut progress = DrainProgress::default();
-        assert!(progress.update(message(&["cryo", "vacuum"], vec![], false)).is_empty());
-        let assigned = v1::TakeoverStatus { enabled_ms: None, ..takeover() };
-        assert!(progress.update(message(&["vacuum"], vec![assigned], false)).is_empty(), "not controlled yet");
-        assert_eq!(progress.update(message(&["vacuum"], vec![takeover()], false)), [takeover()]);
-        assert!(progress.update(message(&["vacuum"], vec![takeover()], false)).is_empty(), "already reported");
-        let late = v1::TakeoverStatus { segment: "vacuum".into(), log_index: 41, ..takeover() };
+        assert!(
+            progress
+                .update(message(&["cryo", "vacuum"], vec![], false))
+                .is_empty()
+        );
+        let assigned = v1::TakeoverStatus {
+            enabled_ms: None,
+            ..takeover()
+        };
+        assert!(
+            progress
+                .update(message(&["vacuum"], vec![assigned], false))
+                .is_empty(),
+            "not controlled yet"
+        );
+        assert_eq!(
+            progress.update(message(&["vacuum"], vec![takeover()], false)),
+            [takeover()]
+        );
+        assert!(
+            progress
+                .update(message(&["vacuum"], vec![takeover()], false))
+                .is_empty(),
+            "already reported"
+        );
+        let late = v1::TakeoverStatus {
+            segment: "vacuum".into(),
+            log_index: 41,
+            ..takeover()
+        };
         // After a reconnect, the node reports only the takeovers since the new request.
-        assert_eq!(progress.update(message(&[], vec![late.clone()], true)), [late]);
+        assert_eq!(
+            progress.update(message(&[], vec![late.clone()], true)),
+            [late]
+        );
         assert_eq!((progress.moved.len(), progress.done), (2, true));
-        assert_eq!(progress.timeout_error("lab-a", Duration::from_secs(30)), None);
+        assert_eq!(
+            progress.timeout_error("lab-a", Duration::from_secs(30)),
+            None
+        );
     }
 
     #[test]
     fn timeout_error_lists_remaining_segments_and_remedy() {
         let mut progress = DrainProgress::default();
         progress.update(message(&["cryo", "vacuum"], vec![], false));
-        let error = progress.timeout_error("lab-a", Duration::from_secs(30)).expect("a timeout error").to_string();
+        let error = progress
+            .timeout_error("lab-a", Duration::from_secs(30))
+            .expect("a timeout error")
+            .to_string();
         assert_eq!(
             error,
             "LAB3018 wait_timed_out: lab-a still owns cryo, vacuum after 30s; it stays drained; `labkeeper cluster status --why` shows why they have not moved"
@@ -249,20 +378,33 @@ mod tests {
 
     #[test]
     fn segment_that_is_not_controlled_or_has_returned_is_a_failure() {
-        let assigned = v1::TakeoverStatus { segment: "cryo".into(), enabled_ms: None, ..takeover() };
-        for (left, text) in
-            [(&[][..], "lab-a has given up cryo, but no other node"), (&["cryo"][..], "the drain was undone: cryo has returned")]
-        {
+        let assigned = v1::TakeoverStatus {
+            segment: "cryo".into(),
+            enabled_ms: None,
+            ..takeover()
+        };
+        for (left, text) in [
+            (&[][..], "lab-a has given up cryo, but no other node"),
+            (&["cryo"][..], "the drain was undone: cryo has returned"),
+        ] {
             let mut progress = DrainProgress::default();
             progress.update(message(left, vec![assigned.clone()], false));
-            let error = progress.timeout_error("lab-a", Duration::from_secs(30)).expect("a failure").to_string();
+            let error = progress
+                .timeout_error("lab-a", Duration::from_secs(30))
+                .expect("a failure")
+                .to_string();
             assert!(error.contains(text), "{error}");
         }
     }
 
     #[test]
     fn drain_without_any_report_is_not_a_success() {
-        let error = DrainProgress::default().timeout_error("lab-a", Duration::from_secs(30)).expect("a failure");
-        assert!(error.to_string().contains("lab-a may still own segments"), "{error}");
+        let error = DrainProgress::default()
+            .timeout_error("lab-a", Duration::from_secs(30))
+            .expect("a failure");
+        assert!(
+            error.to_string().contains("lab-a may still own segments"),
+            "{error}"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! `labkeeper cluster level`: shows the site's feature level and the level that each node supports, and raises the site's level. The
-//! feature level is the version of the log and state formats.
+//! `labkeeper cluster level`: shows the site's feature level and the level that each node supports,
+//! and raises the site's level. The feature level is the version of the log and state formats.
 
 use super::long_timeout_client;
 use super::status;
@@ -24,7 +24,8 @@ pub(crate) struct LevelArgs {
 /// The subcommands of `level`.
 #[derive(Debug, clap::Subcommand)]
 enum LevelCommand {
-    /// Raise the feature level to the newest that the leader supports; older versions can then not open the nodes' data
+    /// Raise the feature level to the newest that the leader supports; older versions can then not
+    /// open the nodes' data
     Raise(ClientArgs),
 }
 
@@ -40,17 +41,25 @@ pub(crate) async fn run(args: &LevelArgs) -> Result<(), CliError> {
 }
 
 async fn raise(args: &ClientArgs) -> Result<(), CliError> {
-    let request = v1::RaiseLevelRequest { actor: args.actor() };
+    let request = v1::RaiseLevelRequest {
+        actor: args.actor(),
+    };
     let raised = long_timeout_client(args)?
         .call(Retry::AtMostOnce, async |channel, _| {
-            ClusterServiceClient::new(channel).raise_level(request.clone()).await.map(Response::into_inner)
+            ClusterServiceClient::new(channel)
+                .raise_level(request.clone())
+                .await
+                .map(Response::into_inner)
         })
         .await?;
     let output = Output { json: args.json };
     if output.json {
         return output.json(&json!({ "level": raised.level }), JsonLayout::Document);
     }
-    output.line(format!("the site is now at feature level {}; older versions cannot open its data", raised.level))
+    output.line(format!(
+        "the site is now at feature level {}; older versions cannot open its data",
+        raised.level
+    ))
 }
 
 async fn show(args: &ClientArgs) -> Result<(), CliError> {
@@ -63,7 +72,10 @@ async fn show(args: &ClientArgs) -> Result<(), CliError> {
             json!({ "name": node.name, "version": node.version, "level": supported })
         });
         let nodes: Vec<_> = nodes.collect();
-        return output.json(&json!({ "level": level, "newest_level": newest, "nodes": nodes }), JsonLayout::Document);
+        return output.json(
+            &json!({ "level": level, "newest_level": newest, "nodes": nodes }),
+            JsonLayout::Document,
+        );
     }
     output.text(&text(level, newest, &status.nodes))
 }
@@ -71,14 +83,23 @@ async fn show(args: &ClientArgs) -> Result<(), CliError> {
 fn text(level: u32, newest: u32, nodes: &[v1::NodeStatus]) -> String {
     let rows = nodes.iter().map(|node| match node.level {
         0 => row([&node.name, "-", "unreachable"]),
-        supported => row([&node.name, &node.version, &format!("supports level {supported}")]),
+        supported => row([
+            &node.name,
+            &node.version,
+            &format!("supports level {supported}"),
+        ]),
     });
     let hint = match nodes.iter().filter(|node| node.level < newest).count() {
         _ if level >= newest => String::new(),
         0 => "\nall nodes support a newer level; run `labkeeper cluster level raise`\n".to_owned(),
-        _ => format!("\nlevel {newest} becomes available once all nodes are reachable and support it\n"),
+        _ => format!(
+            "\nlevel {newest} becomes available once all nodes are reachable and support it\n"
+        ),
     };
-    format!("the site is at feature level {level}\n\n{}\n{hint}", columns(&rows.collect::<Vec<_>>()).join("\n"))
+    format!(
+        "the site is at feature level {level}\n\n{}\n{hint}",
+        columns(&rows.collect::<Vec<_>>()).join("\n")
+    )
 }
 
 #[cfg(test)]
@@ -87,15 +108,28 @@ mod tests {
 
     #[test]
     fn output_shows_which_nodes_block_a_level_raise() {
-        let node =
-            |name: &str, level, version: &str| v1::NodeStatus { name: name.into(), level, version: version.into(), ..Default::default() };
-        let (new, old, lost) = (node("lab-a", 2, "0.2.0"), node("lab-b", 1, "0.1.0"), node("lab-c", 0, ""));
+        let node = |name: &str, level, version: &str| v1::NodeStatus {
+            name: name.into(),
+            level,
+            version: version.into(),
+            ..Default::default()
+        };
+        let (new, old, lost) = (
+            node("lab-a", 2, "0.2.0"),
+            node("lab-b", 1, "0.1.0"),
+            node("lab-c", 0, ""),
+        );
         assert_eq!(
             text(1, 2, &[new.clone(), old, lost]),
             "the site is at feature level 1\n\nlab-a  0.2.0  supports level 2\nlab-b  0.1.0  supports level 1\n\
              lab-c  -      unreachable\n\nlevel 2 becomes available once all nodes are reachable and support it\n"
         );
-        assert!(text(1, 2, std::slice::from_ref(&new)).ends_with("`labkeeper cluster level raise`\n"));
-        assert_eq!(text(2, 2, &[new]), "the site is at feature level 2\n\nlab-a  0.2.0  supports level 2\n");
+        assert!(
+            text(1, 2, std::slice::from_ref(&new)).ends_with("`labkeeper cluster level raise`\n")
+        );
+        assert_eq!(
+            text(2, 2, &[new]),
+            "the site is at feature level 2\n\nlab-a  0.2.0  supports level 2\n"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! `labkeeper cluster`: initializes a site, adds and removes nodes, shows the status, and moves leadership and segments.
+//! `labkeeper cluster`: initializes a site, adds and removes nodes, shows the status, and moves
+//! leadership and segments.
 
 pub(crate) mod access;
 pub(crate) mod audit;
@@ -66,7 +67,8 @@ pub(crate) enum ClusterCommand {
 /// Arguments of `init`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct InitArgs {
-    /// Enable TLS and authentication, create the first admin, and save the admin's token in your credentials file
+    /// Enable TLS and authentication, create the first admin, and save the admin's token in your
+    /// credentials file
     #[arg(long)]
     closed: bool,
     /// Name of the first admin [default: your user name]
@@ -85,7 +87,8 @@ struct JoinCodeArgs {
     /// Join code from `cluster invite`; required if the site uses TLS
     #[arg(long, value_name = "CODE")]
     code: Option<String>,
-    /// Contents of the file setup-code in the joining node's data directory; required from another host
+    /// Contents of the file setup-code in the joining node's data directory; required from another
+    /// host
     #[arg(long, value_name = "CODE", requires = "code")]
     setup_code: Option<String>,
 }
@@ -142,9 +145,19 @@ pub(crate) struct ReplaceArgs {
 ///
 /// # Errors
 /// Fails if the cluster rejects the request or no node responds.
-pub(crate) async fn run(command: ClusterCommand, program: crate::NodeProgram) -> Result<(), CliError> {
+pub(crate) async fn run(
+    command: ClusterCommand,
+    program: crate::NodeProgram,
+) -> Result<(), CliError> {
     match command {
-        ClusterCommand::Init(args) if args.closed => keys::init(args.admin.as_deref(), args.setup_code.as_deref(), &args.client).await,
+        ClusterCommand::Init(args) if args.closed => {
+            keys::init(
+                args.admin.as_deref(),
+                args.setup_code.as_deref(),
+                &args.client,
+            )
+            .await
+        }
         ClusterCommand::Init(args) => init(&args.client).await,
         ClusterCommand::Invite(args) => keys::invite(&args).await,
         ClusterCommand::Secure(args) => keys::secure(&args).await,
@@ -159,7 +172,9 @@ pub(crate) async fn run(command: ClusterCommand, program: crate::NodeProgram) ->
         ClusterCommand::Time(args) => site_time::run(&args).await,
         ClusterCommand::Level(args) => level::run(&args).await,
         ClusterCommand::Confirm(args) => confirm::run(&args).await,
-        ClusterCommand::Replace(args) => join(&args.client, args.to.as_deref(), &args.node, &args.codes).await,
+        ClusterCommand::Replace(args) => {
+            join(&args.client, args.to.as_deref(), &args.node, &args.codes).await
+        }
         ClusterCommand::Recover(args) => recover::run(args, program).await,
     }
 }
@@ -169,19 +184,33 @@ async fn init(args: &ClientArgs) -> Result<(), CliError> {
     let endpoint = client.single_endpoint()?;
     let response = client
         .call(Retry::AtMostOnce, async |channel, _| {
-            ClusterServiceClient::new(channel).init_cluster(v1::InitClusterRequest {}).await.map(Response::into_inner)
+            ClusterServiceClient::new(channel)
+                .init_cluster(v1::InitClusterRequest {})
+                .await
+                .map(Response::into_inner)
         })
         .await?;
     let output = Output { json: args.json };
     if output.json {
-        return output.json(&json!({ "node_id": response.node_id, "site_id": response.site_id }), JsonLayout::Document);
+        return output.json(
+            &json!({ "node_id": response.node_id, "site_id": response.site_id }),
+            JsonLayout::Document,
+        );
     }
-    output.line(format!("{endpoint} initialized site {} as node {}", response.site_id, response.node_id))
+    output.line(format!(
+        "{endpoint} initialized site {} as node {}",
+        response.site_id, response.node_id
+    ))
 }
 
-/// Runs `join` or `replace`, and prints each stage. A repeated join resumes where the last one stopped, so a broken stream loses no
-/// progress.
-async fn join(args: &ClientArgs, to: Option<&str>, replaces: &str, codes: &JoinCodeArgs) -> Result<(), CliError> {
+/// Runs `join` or `replace`, and prints each stage. A repeated join resumes where the last one
+/// stopped, so a broken stream loses no progress.
+async fn join(
+    args: &ClientArgs,
+    to: Option<&str>,
+    replaces: &str,
+    codes: &JoinCodeArgs,
+) -> Result<(), CliError> {
     let client = Client::new(args)?;
     let endpoint = client.single_endpoint()?;
     if let Some(to) = to.filter(|to| !is_host_port(to)) {
@@ -192,55 +221,102 @@ async fn join(args: &ClientArgs, to: Option<&str>, replaces: &str, codes: &JoinC
         ));
     }
     let output = Output { json: args.json };
-    // There is no overall timeout, because copying the site's state can take arbitrarily long. Each stage is printed instead.
+    // There is no overall timeout, because copying the site's state can take arbitrarily long. Each
+    // stage is printed instead.
     let failed = |status| CliError::from(Failure::from_status(endpoint, &status));
-    let request = v1::JoinClusterRequest { to: to.unwrap_or_default().to_owned(), replaces: replaces.to_owned() };
+    let request = v1::JoinClusterRequest {
+        to: to.unwrap_or_default().to_owned(),
+        replaces: replaces.to_owned(),
+    };
     let mut stages = match &codes.code {
         Some(code) => keys::join(&client, request, code, codes.setup_code.as_deref()).await?,
         None => {
             let mut node = ClusterServiceClient::new(connect(endpoint, client.timeout()).await?);
-            node.join_cluster(request).await.map_err(failed)?.into_inner()
+            node.join_cluster(request)
+                .await
+                .map_err(failed)?
+                .into_inner()
         }
     };
     while let Some(stage) = stages.message().await.map_err(failed)? {
-        let v1::JoinClusterResponse { stage, node_id, message } = stage;
+        let v1::JoinClusterResponse {
+            stage,
+            node_id,
+            message,
+        } = stage;
         if output.json {
-            output.json(&json!({ "stage": stage, "node_id": node_id, "message": message }), JsonLayout::Line)?;
+            output.json(
+                &json!({ "stage": stage, "node_id": node_id, "message": message }),
+                JsonLayout::Line,
+            )?;
         } else {
-            output.line(format!("{endpoint}: {}", if message.is_empty() { stage } else { message }))?;
+            output.line(format!(
+                "{endpoint}: {}",
+                if message.is_empty() { stage } else { message }
+            ))?;
         }
     }
     Ok(())
 }
 
 async fn leave(args: &LeaveArgs) -> Result<(), CliError> {
-    let request = v1::LeaveClusterRequest { node: args.node.clone(), actor: args.client.actor(), force: args.force };
+    let request = v1::LeaveClusterRequest {
+        node: args.node.clone(),
+        actor: args.client.actor(),
+        force: args.force,
+    };
     long_timeout_client(&args.client)?
-        .call(Retry::AtMostOnce, async |channel, _| ClusterServiceClient::new(channel).leave_cluster(request.clone()).await)
+        .call(Retry::AtMostOnce, async |channel, _| {
+            ClusterServiceClient::new(channel)
+                .leave_cluster(request.clone())
+                .await
+        })
         .await?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        return output.json(&json!({ "node": args.node, "left": true }), JsonLayout::Document);
+        return output.json(
+            &json!({ "node": args.node, "left": true }),
+            JsonLayout::Document,
+        );
     }
-    output.line(format!("{} was removed; its node id will never be reused", args.node))
+    output.line(format!(
+        "{} was removed; its node id will never be reused",
+        args.node
+    ))
 }
 
 async fn transfer(args: &NodeArgs) -> Result<(), CliError> {
-    let request = v1::TransferLeaderRequest { node: args.node.clone() };
+    let request = v1::TransferLeaderRequest {
+        node: args.node.clone(),
+    };
     let response = long_timeout_client(&args.client)?
         .call(Retry::Idempotent, async |channel, _| {
-            ClusterServiceClient::new(channel).transfer_leader(request.clone()).await.map(Response::into_inner)
+            ClusterServiceClient::new(channel)
+                .transfer_leader(request.clone())
+                .await
+                .map(Response::into_inner)
         })
         .await?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        return output.json(&json!({ "leader": response.leader, "term": response.term }), JsonLayout::Document);
+        return output.json(
+            &json!({ "leader": response.leader, "term": response.term }),
+            JsonLayout::Document,
+        );
     }
-    output.line(format!("{} is the leader in term {}", response.leader, response.term))
+    output.line(format!(
+        "{} is the leader in term {}",
+        response.leader, response.term
+    ))
 }
 
-/// Creates a client with a timeout of at least 15 s, even if `--timeout` is shorter. A membership change needs that long, because it takes
-/// two log entries and possibly an election. A request with a password also needs it, because a busy node may be slow to hash the password.
+/// Creates a client with a timeout of at least 15 s, even if `--timeout` is shorter. A membership
+/// change needs that long, because it takes two log entries and possibly an election. A request
+/// with a password also needs it, because a busy node may be slow to hash the password.
 pub(crate) fn long_timeout_client(args: &ClientArgs) -> Result<Client, CliError> {
     const TIMEOUT_MIN: Duration = Duration::from_secs(15);
     Client::with_endpoints(args.endpoint.clone(), args.timeout.max(TIMEOUT_MIN))

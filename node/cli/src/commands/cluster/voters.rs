@@ -53,56 +53,93 @@ struct ChangeArgs {
 /// Fails if the cluster rejects the request or no node responds.
 pub(crate) async fn run(args: &VotersArgs) -> Result<(), CliError> {
     match &args.command {
-        Some(VotersCommand::Set { nodes, force, change }) => set(nodes, *force, change).await,
+        Some(VotersCommand::Set {
+            nodes,
+            force,
+            change,
+        }) => set(nodes, *force, change).await,
         Some(VotersCommand::Reset(change)) => set(&[], false, change).await,
         None => show(&args.client).await,
     }
 }
 
 async fn set(nodes: &[String], force: bool, args: &ChangeArgs) -> Result<(), CliError> {
-    let request =
-        v1::SetAllowedVotersRequest { nodes: nodes.to_vec(), actor: args.client.actor(), reason: args.reason.clone(), id: new_id(), force };
+    let request = v1::SetAllowedVotersRequest {
+        nodes: nodes.to_vec(),
+        actor: args.client.actor(),
+        reason: args.reason.clone(),
+        id: new_id(),
+        force,
+    };
     Client::new(&args.client)?
-        .call(Retry::Idempotent, async |channel, _| ClusterServiceClient::new(channel).set_allowed_voters(request.clone()).await)
+        .call(Retry::Idempotent, async |channel, _| {
+            ClusterServiceClient::new(channel)
+                .set_allowed_voters(request.clone())
+                .await
+        })
         .await?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
         return output.json(&json!({ "allowed_voters": nodes }), JsonLayout::Document);
     }
-    output.line(format!("{}; `labkeeper cluster voters` shows when the votes have moved", describe_choice(nodes)))
+    output.line(format!(
+        "{}; `labkeeper cluster voters` shows when the votes have moved",
+        describe_choice(nodes)
+    ))
 }
 
 async fn show(args: &ClientArgs) -> Result<(), CliError> {
     let status = status::fetch(&Client::new(args)?).await?;
     let output = Output { json: args.json };
     if output.json {
-        return output.json(&json!({ "voters": status.voters, "allowed_voters": status.allowed_voters }), JsonLayout::Document);
+        return output.json(
+            &json!({ "voters": status.voters, "allowed_voters": status.allowed_voters }),
+            JsonLayout::Document,
+        );
     }
     output.text(&text(&status))
 }
 
-/// Returns whether the administrator's choice allows a node to vote. A choice that names no current node allows all.
+/// Returns whether the administrator's choice allows a node to vote. A choice that names no current
+/// node allows all.
 pub(crate) fn may_vote(status: &v1::GetClusterStatusResponse, name: &str) -> bool {
     let is_named = |name: &str| status.allowed_voters.iter().any(|allowed| allowed == name);
     is_named(name) || !status.nodes.iter().any(|node| is_named(&node.name))
 }
 
 fn describe_choice(allowed: &[String]) -> String {
-    if allowed.is_empty() { "all nodes may vote".to_owned() } else { format!("only {} may vote", allowed.join(", ")) }
+    if allowed.is_empty() {
+        "all nodes may vote".to_owned()
+    } else {
+        format!("only {} may vote", allowed.join(", "))
+    }
 }
 
 fn text(status: &v1::GetClusterStatusResponse) -> String {
     let rows = status.nodes.iter().map(|node| {
-        let vote = match (status.voters.contains(&node.name), may_vote(status, &node.name)) {
+        let vote = match (
+            status.voters.contains(&node.name),
+            may_vote(status, &node.name),
+        ) {
             (true, true) => "votes",
             (true, false) => "votes until enough of the chosen nodes are healthy",
             (false, true) => "may vote",
             (false, false) => "may not vote",
         };
-        let problem = if node.role() == v1::NodeRole::Unreachable { " (unreachable)" } else { "" };
+        let problem = if node.role() == v1::NodeRole::Unreachable {
+            " (unreachable)"
+        } else {
+            ""
+        };
         row([node.name.as_str(), format!("{vote}{problem}").as_str()])
     });
-    format!("{}\n\n{}\n", describe_choice(&status.allowed_voters), columns(&rows.collect::<Vec<_>>()).join("\n"))
+    format!(
+        "{}\n\n{}\n",
+        describe_choice(&status.allowed_voters),
+        columns(&rows.collect::<Vec<_>>()).join("\n")
+    )
 }
 
 #[cfg(test)]
@@ -111,10 +148,22 @@ mod tests {
 
     #[test]
     fn output_shows_why_a_vote_has_not_moved() {
-        let node = |name: &str, role: v1::NodeRole| v1::NodeStatus { name: name.into(), role: role.into(), ..Default::default() };
-        let nodes = vec![node("a", v1::NodeRole::Leader), node("b", v1::NodeRole::Unreachable), node("c", v1::NodeRole::Learner)];
-        let status =
-            v1::GetClusterStatusResponse { nodes, voters: vec!["a".into()], allowed_voters: vec!["b".into()], ..Default::default() };
+        let node = |name: &str, role: v1::NodeRole| v1::NodeStatus {
+            name: name.into(),
+            role: role.into(),
+            ..Default::default()
+        };
+        let nodes = vec![
+            node("a", v1::NodeRole::Leader),
+            node("b", v1::NodeRole::Unreachable),
+            node("c", v1::NodeRole::Learner),
+        ];
+        let status = v1::GetClusterStatusResponse {
+            nodes,
+            voters: vec!["a".into()],
+            allowed_voters: vec!["b".into()],
+            ..Default::default()
+        };
         assert_eq!(
             text(&status),
             "only b may vote\n\na  votes until enough of the chosen nodes are healthy\nb  may vote (unreachable)\nc  may not vote\n"

@@ -1,13 +1,16 @@
 //! A directory of documents: `NAME.toml` for each one, the images beside them, and a lock file.
 //!
-//! The lock file has the hash of each document as it was last pulled or pushed. It is committed with the other files. Any clone can
-//! therefore detect a change in the site after the last pull. If two documents use one file name for different images, the second image
-//! is in a subdirectory with the name of its document.
+//! The lock file has the hash of each document as it was last pulled or pushed. It is committed
+//! with the other files. Any clone can therefore detect a change in the site after the last pull.
+//! If two documents use one file name for different images, the second image is in a subdirectory
+//! with the name of its document.
 
 use crate::error::CliError;
 use labkeeper_config::documents::image::{ImageType, UNKNOWN_TYPE};
 use labkeeper_config::{ConfigError, read_text};
-use labkeeper_machine::documents::{Content, DocumentChange, DocumentKind, Images, check_name, hash};
+use labkeeper_machine::documents::{
+    Content, DocumentChange, DocumentKind, Images, check_name, hash,
+};
 use labkeeper_model::ErrorCode;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -31,24 +34,32 @@ pub(super) struct Folder {
     pub(super) bases: BTreeMap<String, String>,
 }
 
-/// Identifies a content, including its images. 64 bits make an accidental match impossible in practice.
+/// Identifies a content, including its images. 64 bits make an accidental match impossible in
+/// practice.
 pub(super) fn digest(content: &Content) -> String {
     let images: Vec<&str> = content.images.values().map(String::as_str).collect();
     hash(format!("{}{}", content.text, images.concat()).as_bytes())[..16].to_owned()
 }
 
 fn io_error(path: &Path, error: &std::io::Error) -> CliError {
-    CliError::usage(ErrorCode::BadRequest, format!("{}: {error}", path.display()), "check the path and its permissions")
+    CliError::usage(
+        ErrorCode::BadRequest,
+        format!("{}: {error}", path.display()),
+        "check the path and its permissions",
+    )
 }
 
-/// Writes a file, unless it already has these bytes. It renames a temporary file, so an interruption leaves no partial file.
+/// Writes a file, unless it already has these bytes. It renames a temporary file, so an
+/// interruption leaves no partial file.
 pub(super) fn write_file(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     if std::fs::read(path).is_ok_and(|old| old == bytes) {
         return Ok(());
     }
     let temporary = path.with_extension("labkeeper-tmp");
     let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-    let written = created.and_then(|()| std::fs::write(&temporary, bytes)).and_then(|()| std::fs::rename(&temporary, path));
+    let written = created
+        .and_then(|()| std::fs::write(&temporary, bytes))
+        .and_then(|()| std::fs::rename(&temporary, path));
     written.map_err(|error| io_error(path, &error))
 }
 
@@ -65,21 +76,39 @@ impl Folder {
         if create {
             std::fs::create_dir_all(dir).map_err(|error| io_error(dir, &error))?;
         }
-        let mut folder = Self { kind, dir: dir.to_owned(), documents: BTreeMap::new(), bases: BTreeMap::new() };
+        let mut folder = Self {
+            kind,
+            dir: dir.to_owned(),
+            documents: BTreeMap::new(),
+            bases: BTreeMap::new(),
+        };
         for entry in std::fs::read_dir(dir).map_err(|error| io_error(dir, &error))? {
-            let file = entry.map_err(|error| io_error(dir, &error))?.file_name().to_string_lossy().into_owned();
+            let file = entry
+                .map_err(|error| io_error(dir, &error))?
+                .file_name()
+                .to_string_lossy()
+                .into_owned();
             // Editors and macOS leave hidden files with the same extension.
-            if let Some(name) = file.strip_suffix(".toml").filter(|name| !name.starts_with('.')) {
+            if let Some(name) = file
+                .strip_suffix(".toml")
+                .filter(|name| !name.starts_with('.'))
+            {
                 let document = folder.read_document(name);
                 folder.documents.insert(name.to_owned(), document);
             }
         }
         let lock = folder.lock_path();
         if lock.exists() {
-            folder.bases = toml::from_str(&read_text(&lock, ErrorCode::DocumentInvalid)?).map_err(|error: toml::de::Error| {
-                let message = format!("{}: {}", lock.display(), error.message());
-                CliError::usage(ErrorCode::DocumentInvalid, message, "resolve its merge conflict, or delete it and pull again")
-            })?;
+            folder.bases = toml::from_str(&read_text(&lock, ErrorCode::DocumentInvalid)?).map_err(
+                |error: toml::de::Error| {
+                    let message = format!("{}: {}", lock.display(), error.message());
+                    CliError::usage(
+                        ErrorCode::DocumentInvalid,
+                        message,
+                        "resolve its merge conflict, or delete it and pull again",
+                    )
+                },
+            )?;
         }
         Ok(folder)
     }
@@ -95,16 +124,35 @@ impl Folder {
     fn read_document(&self, name: &str) -> Result<LocalDocument, ConfigError> {
         let path = self.path(name);
         let file = path.display().to_string();
-        let invalid = |code: ErrorCode, message: &str| ConfigError::unreadable(code, &file, message);
-        check_name(self.kind, name).map_err(|rejection| invalid(rejection.code, &rejection.message))?;
-        let checked = labkeeper_config::documents::check(self.kind.as_str(), &file, &read_text(&path, ErrorCode::DocumentInvalid)?)?;
-        let mut content = Content { text: checked.text.into(), images: BTreeMap::new() };
+        let invalid =
+            |code: ErrorCode, message: &str| ConfigError::unreadable(code, &file, message);
+        check_name(self.kind, name)
+            .map_err(|rejection| invalid(rejection.code, &rejection.message))?;
+        let checked = labkeeper_config::documents::check(
+            self.kind.as_str(),
+            &file,
+            &read_text(&path, ErrorCode::DocumentInvalid)?,
+        )?;
+        let mut content = Content {
+            text: checked.text.into(),
+            images: BTreeMap::new(),
+        };
         let (mut images, mut image_paths) = (Images::new(), vec![]);
         for image in checked.images {
             let own = self.dir.join(name).join(&image);
-            let image_path = if own.exists() { own } else { self.dir.join(&image) };
-            let image_error = |problem: &str| invalid(ErrorCode::DocumentInvalid, &format!("image {} {problem}", image_path.display()));
-            let bytes = std::fs::read(&image_path).map_err(|error| image_error(&format!("cannot be read: {error}")))?;
+            let image_path = if own.exists() {
+                own
+            } else {
+                self.dir.join(&image)
+            };
+            let image_error = |problem: &str| {
+                invalid(
+                    ErrorCode::DocumentInvalid,
+                    &format!("image {} {problem}", image_path.display()),
+                )
+            };
+            let bytes = std::fs::read(&image_path)
+                .map_err(|error| image_error(&format!("cannot be read: {error}")))?;
             ImageType::of(&bytes).ok_or_else(|| image_error(UNKNOWN_TYPE))?;
             let image_hash = hash(&bytes);
             images.insert(image_hash.clone(), bytes.into());
@@ -118,13 +166,23 @@ impl Folder {
             content: Some(content.clone()),
             new_images: images,
         };
-        change.check().map_err(|rejection| invalid(rejection.code, &rejection.message))?;
-        Ok(LocalDocument { content, images: change.new_images, image_paths })
+        change
+            .check()
+            .map_err(|rejection| invalid(rejection.code, &rejection.message))?;
+        Ok(LocalDocument {
+            content,
+            images: change.new_images,
+            image_paths,
+        })
     }
 
     /// Returns the errors of all invalid files as one error.
     pub(super) fn errors(&self) -> Option<ConfigError> {
-        let errors = self.documents.values().filter_map(|document| document.as_ref().err()).cloned();
+        let errors = self
+            .documents
+            .values()
+            .filter_map(|document| document.as_ref().err())
+            .cloned();
         errors.reduce(|mut all, error| {
             all.findings.extend(error.findings);
             all
@@ -136,17 +194,38 @@ impl Folder {
         self.documents.get(name)?.as_ref().ok()
     }
 
-    /// Writes an image of a document. It never replaces a different image that is beside the documents.
+    /// Writes an image of a document. It never replaces a different image that is beside the
+    /// documents.
     pub(super) fn write_image(&self, name: &str, file: &str, bytes: &[u8]) -> Result<(), CliError> {
         let (own, shared) = (self.dir.join(name).join(file), self.dir.join(file));
         let is_taken = std::fs::read(&shared).is_ok_and(|other| other != bytes);
-        write_file(if own.exists() || is_taken { &own } else { &shared }, bytes)
+        write_file(
+            if own.exists() || is_taken {
+                &own
+            } else {
+                &shared
+            },
+            bytes,
+        )
     }
 
     /// Writes the lock file. The empty lines let git merge changes to neighbouring entries.
     pub(super) fn write_lock(&self) -> Result<(), CliError> {
-        let head = format!("# Written by `labkeeper {} pull` and `push`. Commit it with the other files.\n", self.kind);
-        let entries = self.bases.iter().map(|(name, base)| format!("{name} = \"{base}\"\n"));
-        write_file(&self.lock_path(), std::iter::once(head).chain(entries).collect::<Vec<_>>().join("\n").as_bytes())
+        let head = format!(
+            "# Written by `labkeeper {} pull` and `push`. Commit it with the other files.\n",
+            self.kind
+        );
+        let entries = self
+            .bases
+            .iter()
+            .map(|(name, base)| format!("{name} = \"{base}\"\n"));
+        write_file(
+            &self.lock_path(),
+            std::iter::once(head)
+                .chain(entries)
+                .collect::<Vec<_>>()
+                .join("\n")
+                .as_bytes(),
+        )
     }
 }

@@ -1,6 +1,7 @@
 //! `labkeeper screen`, and the commands that screens and presets share.
 //!
-//! `remote` calls the site, `folder` reads and writes the files, and `sync` compares the two for `pull`, `diff` and `push`.
+//! `remote` calls the site, `folder` reads and writes the files, and `sync` compares the two for
+//! `pull`, `diff` and `push`.
 
 mod folder;
 mod line_diff;
@@ -28,7 +29,8 @@ pub(crate) enum ScreenCommand {
     Pull(sync::PullArgs),
     /// Show how the files in a directory differ from the site's screens
     Diff(sync::DirArgs),
-    /// Save the files of a directory in the site, unless the site's screens have changed since the pull
+    /// Save the files of a directory in the site, unless the site's screens have changed since the
+    /// pull
     Push(sync::PushArgs),
     /// Check the files of a directory, without a node
     Check(sync::DirArgs),
@@ -85,13 +87,30 @@ struct RevisionJson {
 
 impl RevisionJson {
     fn new(name: &str, saved: v1::DocumentRevision) -> Self {
-        let time = value::time(Timestamp::from_millis(Timestamp(saved.time_unix_ns).as_millis()));
-        Self { name: name.to_owned(), revision: saved.revision, author: saved.author, time, deleted: saved.deleted }
+        let time = value::time(Timestamp::from_millis(
+            Timestamp(saved.time_unix_ns).as_millis(),
+        ));
+        Self {
+            name: name.to_owned(),
+            revision: saved.revision,
+            author: saved.author,
+            time,
+            deleted: saved.deleted,
+        }
     }
 
     fn cells(&self) -> Vec<String> {
-        let revision = format!("{}{}", self.revision, if self.deleted { " (deleted)" } else { "" });
-        vec![self.name.clone(), revision, self.author.clone(), self.time.clone()]
+        let revision = format!(
+            "{}{}",
+            self.revision,
+            if self.deleted { " (deleted)" } else { "" }
+        );
+        vec![
+            self.name.clone(),
+            revision,
+            self.author.clone(),
+            self.time.clone(),
+        ]
     }
 }
 
@@ -113,7 +132,11 @@ pub(crate) async fn run_screen(command: ScreenCommand) -> Result<(), CliError> {
     }
 }
 
-fn print_revisions(args: &ClientArgs, revisions: &[RevisionJson], if_empty: &str) -> Result<(), CliError> {
+fn print_revisions(
+    args: &ClientArgs,
+    revisions: &[RevisionJson],
+    if_empty: &str,
+) -> Result<(), CliError> {
     let output = Output { json: args.json };
     if output.json {
         return output.json(&revisions, JsonLayout::Document);
@@ -122,13 +145,25 @@ fn print_revisions(args: &ClientArgs, revisions: &[RevisionJson], if_empty: &str
         return output.line(if_empty);
     }
     let header = row(["NAME", "REVISION", "AUTHOR", "SAVED"]);
-    output.table(&std::iter::once(header).chain(revisions.iter().map(RevisionJson::cells)).collect::<Vec<_>>())
+    output.table(
+        &std::iter::once(header)
+            .chain(revisions.iter().map(RevisionJson::cells))
+            .collect::<Vec<_>>(),
+    )
 }
 
 async fn list(kind: DocumentKind, args: &ClientArgs) -> Result<(), CliError> {
     let client = Client::new(args)?;
-    let documents = Remote { client: &client, kind }.list().await?;
-    let revisions: Vec<RevisionJson> = documents.into_iter().map(|(name, saved)| RevisionJson::new(&name, saved)).collect();
+    let documents = Remote {
+        client: &client,
+        kind,
+    }
+    .list()
+    .await?;
+    let revisions: Vec<RevisionJson> = documents
+        .into_iter()
+        .map(|(name, saved)| RevisionJson::new(&name, saved))
+        .collect();
     print_revisions(args, &revisions, &format!("the site has no {kind}s"))
 }
 
@@ -138,8 +173,17 @@ async fn list(kind: DocumentKind, args: &ClientArgs) -> Result<(), CliError> {
 /// Fails if the document is unknown, or no node responds.
 pub(crate) async fn history(kind: DocumentKind, args: &NameArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let document = Remote { client: &client, kind }.get(&args.name, 0).await?;
-    let revisions: Vec<RevisionJson> = document.revisions.into_iter().map(|saved| RevisionJson::new(&args.name, saved)).collect();
+    let document = Remote {
+        client: &client,
+        kind,
+    }
+    .get(&args.name, 0)
+    .await?;
+    let revisions: Vec<RevisionJson> = document
+        .revisions
+        .into_iter()
+        .map(|saved| RevisionJson::new(&args.name, saved))
+        .collect();
     print_revisions(&args.client, &revisions, "")
 }
 
@@ -149,10 +193,20 @@ pub(crate) async fn history(kind: DocumentKind, args: &NameArgs) -> Result<(), C
 /// Fails if the document is unknown, the cluster rejects the request, or no node responds.
 pub(crate) async fn remove(kind: DocumentKind, args: &RemoveArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    Remote { client: &client, kind }.delete(&args.name, &args.client.actor(), &args.reason).await?;
-    let output = Output { json: args.client.json };
+    Remote {
+        client: &client,
+        kind,
+    }
+    .delete(&args.name, &args.client.actor(), &args.reason)
+    .await?;
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        return output.json(&json!({ "name": args.name, "deleted": true }), JsonLayout::Document);
+        return output.json(
+            &json!({ "name": args.name, "deleted": true }),
+            JsonLayout::Document,
+        );
     }
     output.line(format!("deleted {kind} {}", args.name))
 }
@@ -163,11 +217,18 @@ pub(crate) async fn remove(kind: DocumentKind, args: &RemoveArgs) -> Result<(), 
 /// Fails if the revision is not stored, the cluster rejects the request, or no node responds.
 pub(crate) async fn revert(kind: DocumentKind, args: &RevertArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let remote = Remote { client: &client, kind };
+    let remote = Remote {
+        client: &client,
+        kind,
+    };
     let earlier = remote.get(&args.name, args.revision).await?;
     if earlier.revision.as_ref().is_some_and(|saved| saved.deleted) {
         let message = format!("revision {} deleted {kind} {}", args.revision, args.name);
-        return Err(CliError::usage(ErrorCode::BadRequest, message, "choose the revision before it"));
+        return Err(CliError::usage(
+            ErrorCode::BadRequest,
+            message,
+            "choose the revision before it",
+        ));
     }
     let mut images = BTreeMap::new();
     for (file, hash) in &earlier.images {
@@ -175,17 +236,32 @@ pub(crate) async fn revert(kind: DocumentKind, args: &RevertArgs) -> Result<(), 
     }
     let request = v1::SaveDocumentRequest {
         name: args.name.clone(),
-        expected_revision: earlier.revisions.first().map(|last| if last.deleted { 0 } else { last.revision }),
+        expected_revision: earlier
+            .revisions
+            .first()
+            .map(|last| if last.deleted { 0 } else { last.revision }),
         text: earlier.text,
         images,
         actor: args.client.actor(),
-        reason: if args.reason.is_empty() { format!("back to revision {}", args.revision) } else { args.reason.clone() },
+        reason: if args.reason.is_empty() {
+            format!("back to revision {}", args.revision)
+        } else {
+            args.reason.clone()
+        },
         ..Default::default()
     };
     let revision = remote.save(request).await?.revision;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        return output.json(&json!({ "name": args.name, "revision": revision }), JsonLayout::Document);
+        return output.json(
+            &json!({ "name": args.name, "revision": revision }),
+            JsonLayout::Document,
+        );
     }
-    output.line(format!("{kind} {}: revision {revision} has the content of revision {}", args.name, args.revision))
+    output.line(format!(
+        "{kind} {}: revision {revision} has the content of revision {}",
+        args.name, args.revision
+    ))
 }

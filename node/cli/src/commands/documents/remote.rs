@@ -21,34 +21,95 @@ pub(crate) struct Remote<'a> {
 impl Remote<'_> {
     /// Returns the current revision of each document, by name.
     pub(crate) async fn list(self) -> Result<BTreeMap<String, v1::DocumentRevision>, CliError> {
-        let request = v1::ListDocumentsRequest { kind: self.kind.to_string(), linearizable: true };
-        let call = async |channel, _| DocumentServiceClient::new(channel).list_documents(request.clone()).await;
-        Ok(self.client.call(Retry::Idempotent, call).await?.into_inner().documents)
+        let request = v1::ListDocumentsRequest {
+            kind: self.kind.to_string(),
+            linearizable: true,
+        };
+        let call = async |channel, _| {
+            DocumentServiceClient::new(channel)
+                .list_documents(request.clone())
+                .await
+        };
+        Ok(self
+            .client
+            .call(Retry::Idempotent, call)
+            .await?
+            .into_inner()
+            .documents)
     }
 
     /// Returns a revision of a document; the last one for the number 0.
-    pub(crate) async fn get(self, name: &str, revision: u64) -> Result<v1::GetDocumentResponse, CliError> {
-        let request = v1::GetDocumentRequest { kind: self.kind.to_string(), name: name.to_owned(), revision, linearizable: true };
-        let call = async |channel, _| DocumentServiceClient::new(channel).get_document(request.clone()).await;
-        Ok(self.client.call(Retry::Idempotent, call).await?.into_inner())
+    pub(crate) async fn get(
+        self,
+        name: &str,
+        revision: u64,
+    ) -> Result<v1::GetDocumentResponse, CliError> {
+        let request = v1::GetDocumentRequest {
+            kind: self.kind.to_string(),
+            name: name.to_owned(),
+            revision,
+            linearizable: true,
+        };
+        let call = async |channel, _| {
+            DocumentServiceClient::new(channel)
+                .get_document(request.clone())
+                .await
+        };
+        Ok(self
+            .client
+            .call(Retry::Idempotent, call)
+            .await?
+            .into_inner())
     }
 
     pub(crate) async fn image(self, hash: &str) -> Result<Vec<u8>, CliError> {
-        let request = v1::GetImageRequest { hash: hash.to_owned() };
-        let call = async |channel, _| ScreenServiceClient::new(channel).get_image(request.clone()).await;
-        Ok(self.client.call(Retry::Idempotent, call).await?.into_inner().data)
+        let request = v1::GetImageRequest {
+            hash: hash.to_owned(),
+        };
+        let call = async |channel, _| {
+            ScreenServiceClient::new(channel)
+                .get_image(request.clone())
+                .await
+        };
+        Ok(self
+            .client
+            .call(Retry::Idempotent, call)
+            .await?
+            .into_inner()
+            .data)
     }
 
     /// Saves a document from its TOML text. It fills in the request's kind and request id.
-    pub(crate) async fn save(self, request: v1::SaveDocumentRequest) -> Result<v1::SaveDocumentResponse, CliError> {
-        let request = v1::SaveDocumentRequest { kind: self.kind.to_string(), id: uuid::Uuid::now_v7().to_string(), ..request };
-        let call = async |channel, _| DocumentServiceClient::new(channel).save_document(request.clone()).await;
+    pub(crate) async fn save(
+        self,
+        request: v1::SaveDocumentRequest,
+    ) -> Result<v1::SaveDocumentResponse, CliError> {
+        let request = v1::SaveDocumentRequest {
+            kind: self.kind.to_string(),
+            id: uuid::Uuid::now_v7().to_string(),
+            ..request
+        };
+        let call = async |channel, _| {
+            DocumentServiceClient::new(channel)
+                .save_document(request.clone())
+                .await
+        };
         // The images travel to a node, to the leader, and to the followers.
-        let deadline = Instant::now() + self.client.timeout() + max_transfer_time(request.encoded_len()) * 3;
-        Ok(self.client.call_until(deadline, Retry::Idempotent, call).await?.into_inner())
+        let deadline =
+            Instant::now() + self.client.timeout() + max_transfer_time(request.encoded_len()) * 3;
+        Ok(self
+            .client
+            .call_until(deadline, Retry::Idempotent, call)
+            .await?
+            .into_inner())
     }
 
-    pub(crate) async fn delete(self, name: &str, actor: &str, reason: &str) -> Result<(), CliError> {
+    pub(crate) async fn delete(
+        self,
+        name: &str,
+        actor: &str,
+        reason: &str,
+    ) -> Result<(), CliError> {
         let request = v1::DeleteDocumentRequest {
             kind: self.kind.to_string(),
             name: name.to_owned(),
@@ -57,7 +118,11 @@ impl Remote<'_> {
             actor: actor.to_owned(),
             reason: reason.to_owned(),
         };
-        let call = async |channel, _| DocumentServiceClient::new(channel).delete_document(request.clone()).await;
+        let call = async |channel, _| {
+            DocumentServiceClient::new(channel)
+                .delete_document(request.clone())
+                .await
+        };
         self.client.call(Retry::Idempotent, call).await?;
         Ok(())
     }

@@ -50,7 +50,10 @@ pub(crate) struct ManArgs {
 ///
 /// # Errors
 /// Fails if standard output cannot be written.
-pub(crate) fn completions(args: &CompletionsArgs, mut definition: clap::Command) -> Result<(), CliError> {
+pub(crate) fn completions(
+    args: &CompletionsArgs,
+    mut definition: clap::Command,
+) -> Result<(), CliError> {
     // Generate into a buffer, because `clap_complete` panics on a write error.
     let mut script = vec![];
     clap_complete::generate(args.shell, &mut definition, "labkeeper", &mut script);
@@ -62,7 +65,13 @@ pub(crate) fn completions(args: &CompletionsArgs, mut definition: clap::Command)
 /// # Errors
 /// Fails if the directory cannot be created or written to.
 pub(crate) fn man(ManArgs { dir }: &ManArgs, definition: clap::Command) -> Result<(), CliError> {
-    let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(definition, dir));
-    written
-        .map_err(|error| CliError::failed_with(ErrorCode::BadRequest, format!("{}: {error}", dir.display()), "specify another directory"))
+    let written =
+        std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(definition, dir));
+    written.map_err(|error| {
+        CliError::failed_with(
+            ErrorCode::BadRequest,
+            format!("{}: {error}", dir.display()),
+            "specify another directory",
+        )
+    })
 }

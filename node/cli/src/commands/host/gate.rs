@@ -1,5 +1,5 @@
-//! `labkeeper gate`: runs a fencing proxy in front of one device. Only the newest owner of the device's segment can reach the device
-//! through it.
+//! `labkeeper gate`: runs a fencing proxy in front of one device. Only the newest owner of the
+//! device's segment can reach the device through it.
 
 use crate::demo::parent::{self, ParentArgs};
 use crate::error::CliError;
@@ -25,7 +25,8 @@ pub(crate) struct GateArgs {
     /// Serial port of the device, preferably a path under /dev/serial/by-id
     #[arg(long, value_name = "PATH", requires = "line")]
     serial: Option<PathBuf>,
-    /// Baud rate, data bits, parity and stop bits, such as 9600,8E1; with flow control, 9600,8N1,rtscts or 9600,8N1,xonxoff
+    /// Baud rate, data bits, parity and stop bits, such as 9600,8E1; with flow control,
+    /// 9600,8N1,rtscts or 9600,8N1,xonxoff
     #[arg(long, value_name = "BAUD,8N1", requires = "serial")]
     line: Option<LineSettings>,
     /// File for the gate's persistent fencing state; each gate needs its own
@@ -51,11 +52,23 @@ pub(crate) async fn run(args: GateArgs) -> Result<(), CliError> {
     match gate.open_port().await {
         Ok(()) => {}
         // After a reboot, the serial adapter may appear later than the gate starts.
-        Err(error @ PortError::Unplugged) => note(format!("--serial {device}: {error}; {}", error.remedy())),
-        Err(error) => return Err(CliError::failed_with(ErrorCode::PortUnavailable, format!("--serial {device}: {error}"), error.remedy())),
+        Err(error @ PortError::Unplugged) => {
+            note(format!("--serial {device}: {error}; {}", error.remedy()))
+        }
+        Err(error) => {
+            return Err(CliError::failed_with(
+                ErrorCode::PortUnavailable,
+                format!("--serial {device}: {error}"),
+                error.remedy(),
+            ));
+        }
     }
-    let listener = TcpListener::bind(args.listen).await.map_err(|error| listen_error(args.listen, &error))?;
-    let listen = listener.local_addr().map_err(|error| listen_error(args.listen, &error))?;
+    let listener = TcpListener::bind(args.listen)
+        .await
+        .map_err(|error| listen_error(args.listen, &error))?;
+    let listen = listener
+        .local_addr()
+        .map_err(|error| listen_error(args.listen, &error))?;
     announce(Output { json: args.json }, listen, &device)?;
     tokio::select! {
         () = Arc::new(gate).serve(listener) => {}
@@ -71,20 +84,32 @@ fn options(args: &GateArgs) -> Result<GateOptions, CliError> {
     let device = args.device.as_deref().unwrap_or_default();
     if !is_host_port(device) {
         let message = format!("--device: {device:?} is not host:port");
-        return Err(CliError::usage(ErrorCode::BadRequest, message, "use an address such as \"10.1.0.40:502\""));
+        return Err(CliError::usage(
+            ErrorCode::BadRequest,
+            message,
+            "use an address such as \"10.1.0.40:502\"",
+        ));
     }
     Ok(GateOptions::new(device))
 }
 
 fn announce(output: Output, listen: SocketAddr, device: &str) -> Result<(), CliError> {
     if output.json {
-        return output.json(&json!({ "listen": listen.to_string(), "device": device }), JsonLayout::Line);
+        return output.json(
+            &json!({ "listen": listen.to_string(), "device": device }),
+            JsonLayout::Line,
+        );
     }
-    output.line(format!("gate listening on {listen} for the device at {device}"))
+    output.line(format!(
+        "gate listening on {listen} for the device at {device}"
+    ))
 }
 
 fn listen_error(address: SocketAddr, error: &std::io::Error) -> CliError {
-    CliError::failed(ErrorCode::PortUnavailable, format!("--listen {address}: {error}"))
+    CliError::failed(
+        ErrorCode::PortUnavailable,
+        format!("--listen {address}: {error}"),
+    )
 }
 
 fn state_file_error(error: &StateFileError) -> CliError {
@@ -95,5 +120,9 @@ fn state_file_error(error: &StateFileError) -> CliError {
             "restore it, or delete it once no previous owner of the segment is running: a gate without state admits any owner"
         }
     };
-    CliError::failed_with(ErrorCode::DataDirUnusable, format!("--state {error}"), remedy)
+    CliError::failed_with(
+        ErrorCode::DataDirUnusable,
+        format!("--state {error}"),
+        remedy,
+    )
 }

@@ -1,4 +1,5 @@
-//! `labkeeper node`: runs one node until it receives a stop signal. Also defines how other commands access a stopped node's data.
+//! `labkeeper node`: runs one node until it receives a stop signal. Also defines how other commands
+//! access a stopped node's data.
 
 use crate::demo::parent;
 use crate::error::CliError;
@@ -15,8 +16,8 @@ use std::pin::Pin;
 /// A function that runs a node until it receives a stop signal.
 pub type RunNode = fn(NodeConfig) -> Pin<Box<dyn Future<Output = Result<(), StartError>> + Send>>;
 
-/// The entry points for running a node and for accessing its data while it is stopped. The binary injects them, so this crate does not
-/// depend on the node.
+/// The entry points for running a node and for accessing its data while it is stopped. The binary
+/// injects them, so this crate does not depend on the node.
 #[derive(Clone, Copy)]
 pub struct NodeProgram {
     /// Runs the node.
@@ -62,7 +63,13 @@ pub(crate) const INSTALLED_CONFIG: &str = "/etc/labkeeper/node.toml";
 
 impl LocalNodeArgs {
     pub(crate) fn path(&self) -> &Path {
-        self.config.as_deref().unwrap_or(Path::new(if Path::new("node.toml").exists() { "node.toml" } else { INSTALLED_CONFIG }))
+        self.config
+            .as_deref()
+            .unwrap_or(Path::new(if Path::new("node.toml").exists() {
+                "node.toml"
+            } else {
+                INSTALLED_CONFIG
+            }))
     }
 
     pub(crate) fn load(&self) -> Result<NodeConfig, CliError> {
@@ -74,22 +81,23 @@ impl LocalNodeArgs {
 pub trait NodeData: Send + Sync {
     /// Returns the node id and the site's UUID, or `None` if the node belongs to no site.
     fn identity(&self) -> Option<(NodeId, String)>;
-    /// Moves the existing data aside, so that the next start joins the site at address `to` as a new node. Returns the new location of the
-    /// old data.
+    /// Moves the existing data aside, so that the next start joins the site at address `to` as a
+    /// new node. Returns the new location of the old data.
     ///
     /// # Errors
     /// Fails on a disk error.
     fn prepare_rejoin(&self, to: &str, code: Option<&JoinCode>) -> Result<PathBuf, StartError>;
     /// Returns the node's own description, from its configuration.
     fn node(&self) -> NodeInfo;
-    /// Returns the address of a node of the site that has replaced this node's site, if one is known.
+    /// Returns the address of a node of the site that has replaced this node's site, if one is
+    /// known.
     fn successor_address(&self) -> Option<String>;
     /// Checks whether `restore --rehearsal` created this directory.
     fn is_rehearsal(&self) -> bool;
     /// Applies the node's log up to its last entry.
     fn replay(&self) -> DataFuture<'_, ReplayedLog>;
-    /// Makes this node the only member of a new site that continues from `machine`. Returns the new location of its previous log, if it had
-    /// one.
+    /// Makes this node the only member of a new site that continues from `machine`. Returns the new
+    /// location of its previous log, if it had one.
     fn create_recovered_site(
         self: Box<Self>,
         machine: &mut Machine,

@@ -36,7 +36,8 @@ pub(crate) struct SetupArgs {
     /// Host name or IP address at which the other nodes reach this host, without a port
     #[arg(long, value_name = "HOST")]
     address: Option<String>,
-    /// Segments whose devices this node can reach, such as cryo,furnace; * for all, or "none" for a witness node
+    /// Segments whose devices this node can reach, such as cryo,furnace; * for all, or "none" for a
+    /// witness node
     #[arg(long, value_name = "SEGMENTS")]
     reach: Option<String>,
     /// Initialize a new site without prompting for confirmation
@@ -60,7 +61,8 @@ pub(crate) struct SetupArgs {
     /// Data directory of the node
     #[arg(long, value_name = "DIR", default_value = DATA_DIR)]
     data_dir: String,
-    /// Do not start the node; wait until it is started manually, for example on a host without systemd
+    /// Do not start the node; wait until it is started manually, for example on a host without
+    /// systemd
     #[arg(long)]
     no_start: bool,
     /// Path to node.toml
@@ -81,18 +83,54 @@ struct NodeSettings<'a> {
 
 impl NodeSettings<'_> {
     fn to_toml(&self) -> String {
-        let Self { ports: [grpc, http], closed, .. } = *self;
+        let Self {
+            ports: [grpc, http],
+            closed,
+            ..
+        } = *self;
         let (host, listen_ip) = match self.address.parse::<IpAddr>() {
-            Ok(ip @ IpAddr::V6(_)) => (format!("[{ip}]"), if ip.is_loopback() { ip } else { Ipv6Addr::UNSPECIFIED.into() }),
-            ip => (self.address.to_owned(), ip.ok().filter(IpAddr::is_loopback).unwrap_or(Ipv4Addr::UNSPECIFIED.into())),
+            Ok(ip @ IpAddr::V6(_)) => (
+                format!("[{ip}]"),
+                if ip.is_loopback() {
+                    ip
+                } else {
+                    Ipv6Addr::UNSPECIFIED.into()
+                },
+            ),
+            ip => (
+                self.address.to_owned(),
+                ip.ok()
+                    .filter(IpAddr::is_loopback)
+                    .unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+            ),
         };
         let quoted = |text: &str| toml::Value::from(text);
-        let reach = toml::Value::from(self.reach.split([',', ' ']).filter(|segment| !["", "none"].contains(segment)).collect::<Vec<_>>());
+        let reach = toml::Value::from(
+            self.reach
+                .split([',', ' '])
+                .filter(|segment| !["", "none"].contains(segment))
+                .collect::<Vec<_>>(),
+        );
         [
-            format!("[node]\nname = {}\ndata_dir = {}\nreach = {reach}\nclosed = {closed}\n", quoted(self.name), quoted(self.data_dir)),
-            format!("[listen]\ngrpc = \"{}\"\nhttp = \"{}\"\n", SocketAddr::new(listen_ip, grpc), SocketAddr::new(listen_ip, http)),
-            format!("[advertise]\ngrpc = {}\nhttp = {}\n", quoted(&format!("{host}:{grpc}")), quoted(&format!("http://{host}:{http}"))),
-            format!("[cluster]\nseeds = {}\n", toml::Value::from(Vec::from_iter(self.seed))),
+            format!(
+                "[node]\nname = {}\ndata_dir = {}\nreach = {reach}\nclosed = {closed}\n",
+                quoted(self.name),
+                quoted(self.data_dir)
+            ),
+            format!(
+                "[listen]\ngrpc = \"{}\"\nhttp = \"{}\"\n",
+                SocketAddr::new(listen_ip, grpc),
+                SocketAddr::new(listen_ip, http)
+            ),
+            format!(
+                "[advertise]\ngrpc = {}\nhttp = {}\n",
+                quoted(&format!("{host}:{grpc}")),
+                quoted(&format!("http://{host}:{http}"))
+            ),
+            format!(
+                "[cluster]\nseeds = {}\n",
+                toml::Value::from(Vec::from_iter(self.seed))
+            ),
         ]
         .join("\n")
     }
@@ -101,7 +139,15 @@ impl NodeSettings<'_> {
 /// Returns the configuration that `setup` would generate with default settings.
 pub(crate) fn default_config() -> Result<NodeConfig, CliError> {
     let address = local_address().unwrap_or_else(|| Ipv4Addr::LOCALHOST.to_string());
-    let settings = NodeSettings { name: "node", address: &address, reach: "*", ports: PORTS, data_dir: DATA_DIR, closed: true, seed: None };
+    let settings = NodeSettings {
+        name: "node",
+        address: &address,
+        reach: "*",
+        ports: PORTS,
+        data_dir: DATA_DIR,
+        closed: true,
+        seed: None,
+    };
     Ok(NodeConfig::parse(&settings.to_toml(), "node.toml")?)
 }
 
@@ -111,7 +157,10 @@ pub(crate) fn default_config() -> Result<NodeConfig, CliError> {
 /// Fails if a setting is missing or invalid, `doctor` finds a fault, or a step fails.
 pub(crate) async fn run(args: SetupArgs) -> Result<(), CliError> {
     if args.to.is_some() && args.join.is_none() && !args.open {
-        return Err(usage("--to requires --join CODE or --open", "run `labkeeper cluster invite` at the site to get a code"));
+        return Err(usage(
+            "--to requires --join CODE or --open",
+            "run `labkeeper cluster invite` at the site to get a code",
+        ));
     }
     let path = &args.config;
     if !path.exists() {
@@ -119,113 +168,236 @@ pub(crate) async fn run(args: SetupArgs) -> Result<(), CliError> {
     }
     let config = NodeConfig::load(path)?;
     if let Some(flag) = conflicting_flag(&args, &config)? {
-        return Err(usage(&format!("{} already exists and conflicts with {flag}", path.display()), "edit the file, or omit the flag"));
+        return Err(usage(
+            &format!(
+                "{} already exists and conflicts with {flag}",
+                path.display()
+            ),
+            "edit the file, or omit the flag",
+        ));
     }
     if !start_and_wait(&args, &config).await?.initialised {
-        run_step(local_node::command(&config, &join_or_init_args(&args)?).stdout(Stdio::inherit()))?;
+        run_step(
+            local_node::command(&config, &join_or_init_args(&args)?).stdout(Stdio::inherit()),
+        )?;
     }
     let join_flag = if config.closed {
-        let invite = run_step(&mut local_node::command(&config, &["cluster", "invite", "--json"]))?;
-        let invite: serde_json::Value = serde_json::from_slice(&invite).map_err(|error| CliError::internal(error.to_string()))?;
+        let invite = run_step(&mut local_node::command(
+            &config,
+            &["cluster", "invite", "--json"],
+        ))?;
+        let invite: serde_json::Value = serde_json::from_slice(&invite)
+            .map_err(|error| CliError::internal(error.to_string()))?;
         format!("--join {}", invite["code"].as_str().unwrap_or_default())
     } else {
         "--open".to_owned()
     };
-    let (scheme, within) = if config.closed { ("https://", ", within an hour") } else { ("http://", "") };
+    let (scheme, within) = if config.closed {
+        ("https://", ", within an hour")
+    } else {
+        ("http://", "")
+    };
     let web_url = config.advertise_http.replacen("http://", scheme, 1);
-    OUTPUT.line(format!("\n{} is running; its web UI is at {web_url}. Run this on the next host{within}:\n", config.name))?;
-    OUTPUT.line(format!("    labkeeper setup {join_flag} --to {}", config.advertise_grpc))
+    OUTPUT.line(format!(
+        "\n{} is running; its web UI is at {web_url}. Run this on the next host{within}:\n",
+        config.name
+    ))?;
+    OUTPUT.line(format!(
+        "    labkeeper setup {join_flag} --to {}",
+        config.advertise_grpc
+    ))
 }
 
 impl SetupArgs {
     fn settings<'a>(&'a self, name: &'a str, address: &'a str, reach: &'a str) -> NodeSettings<'a> {
         let ports = self.ports.last_chunk().copied().unwrap_or(PORTS);
-        NodeSettings { name, address, reach, ports, data_dir: &self.data_dir, closed: !self.open, seed: self.to.as_deref() }
+        NodeSettings {
+            name,
+            address,
+            reach,
+            ports,
+            data_dir: &self.data_dir,
+            closed: !self.open,
+            seed: self.to.as_deref(),
+        }
     }
 }
 
 fn configure(args: &SetupArgs) -> Result<(), CliError> {
-    let host = rustix::system::uname().nodename().to_string_lossy().split('.').next().map(str::to_lowercase);
+    let host = rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .split('.')
+        .next()
+        .map(str::to_lowercase);
     let name = flag_or_prompt(args.name.as_ref(), "--name", "Name of this node?", host)?;
-    let address = flag_or_prompt(args.address.as_ref(), "--address", "Address at which the other nodes reach this host?", local_address())?;
-    let reach =
-        flag_or_prompt(args.reach.as_ref(), "--reach", "Segments whose devices this node can reach (names, * or none)?", Some("*".into()))?;
-    let (path, text) = (&args.config, args.settings(&name, &address, &reach).to_toml());
+    let address = flag_or_prompt(
+        args.address.as_ref(),
+        "--address",
+        "Address at which the other nodes reach this host?",
+        local_address(),
+    )?;
+    let reach = flag_or_prompt(
+        args.reach.as_ref(),
+        "--reach",
+        "Segments whose devices this node can reach (names, * or none)?",
+        Some("*".into()),
+    )?;
+    let (path, text) = (
+        &args.config,
+        args.settings(&name, &address, &reach).to_toml(),
+    );
     OUTPUT.line(format!("# {}\n{text}", path.display()))?;
-    doctor::print_findings(OUTPUT, &doctor::before_setup(&NodeConfig::parse_at(&text, path)?))?;
+    doctor::print_findings(
+        OUTPUT,
+        &doctor::before_setup(&NodeConfig::parse_at(&text, path)?),
+    )?;
     let write = || {
         path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         let mut file = std::fs::File::create_new(path)?;
-        // Make the file world-readable regardless of root's umask. The node reads it as another user, and it contains no secrets.
+        // Make the file world-readable regardless of root's umask. The node reads it as another
+        // user, and it contains no secrets.
         file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
-        file.write_all(text.as_bytes()).and_then(|()| file.sync_all())
+        file.write_all(text.as_bytes())
+            .and_then(|()| file.sync_all())
     };
-    write().map_err(|error| CliError::failed_with(ErrorCode::ConfigUnreadable, format!("{}: {error}", path.display()), "run this as root"))
+    write().map_err(|error| {
+        CliError::failed_with(
+            ErrorCode::ConfigUnreadable,
+            format!("{}: {error}", path.display()),
+            "run this as root",
+        )
+    })
 }
 
 /// Returns the first flag that conflicts with the existing node.toml.
-fn conflicting_flag(args: &SetupArgs, existing: &NodeConfig) -> Result<Option<&'static str>, CliError> {
-    let [name, address, reach] = [&args.name, &args.address, &args.reach].map(|given| given.as_deref().unwrap_or("any"));
+fn conflicting_flag(
+    args: &SetupArgs,
+    existing: &NodeConfig,
+) -> Result<Option<&'static str>, CliError> {
+    let [name, address, reach] =
+        [&args.name, &args.address, &args.reach].map(|given| given.as_deref().unwrap_or("any"));
     let wanted = NodeConfig::parse(&args.settings(name, address, reach).to_toml(), "the flags")?;
     let flags = [
-        ("--name", args.name.is_some() && wanted.name != existing.name),
-        ("--address", args.address.is_some() && wanted.advertise_grpc != existing.advertise_grpc),
-        ("--reach", args.reach.is_some() && wanted.reach != existing.reach),
+        (
+            "--name",
+            args.name.is_some() && wanted.name != existing.name,
+        ),
+        (
+            "--address",
+            args.address.is_some() && wanted.advertise_grpc != existing.advertise_grpc,
+        ),
+        (
+            "--reach",
+            args.reach.is_some() && wanted.reach != existing.reach,
+        ),
         ("--open", args.open && existing.closed),
     ];
-    Ok(flags.into_iter().find_map(|(flag, differs)| differs.then_some(flag)))
+    Ok(flags
+        .into_iter()
+        .find_map(|(flag, differs)| differs.then_some(flag)))
 }
 
-fn flag_or_prompt(given: Option<&String>, flag: &str, question: &str, default_value: Option<String>) -> Result<String, CliError> {
-    let missing = || usage(&format!("{flag} is missing"), "pass it, or run setup in a terminal to be prompted");
+fn flag_or_prompt(
+    given: Option<&String>,
+    flag: &str,
+    question: &str,
+    default_value: Option<String>,
+) -> Result<String, CliError> {
+    let missing = || {
+        usage(
+            &format!("{flag} is missing"),
+            "pass it, or run setup in a terminal to be prompted",
+        )
+    };
     if given.is_some() || !can_prompt() {
         return given.cloned().ok_or_else(missing);
     }
-    let typed = prompt::ask_line(&format!("{question} [{}]", default_value.as_deref().unwrap_or_default()))?;
-    if typed.is_empty() { default_value.ok_or_else(missing) } else { Ok(typed) }
+    let typed = prompt::ask_line(&format!(
+        "{question} [{}]",
+        default_value.as_deref().unwrap_or_default()
+    ))?;
+    if typed.is_empty() {
+        default_value.ok_or_else(missing)
+    } else {
+        Ok(typed)
+    }
 }
 
 fn local_address() -> Option<String> {
     let listed = Command::new("hostname").arg("-I").output().ok()?;
-    String::from_utf8_lossy(&listed.stdout).split_whitespace().next().map(str::to_owned)
+    String::from_utf8_lossy(&listed.stdout)
+        .split_whitespace()
+        .next()
+        .map(str::to_owned)
 }
 
-async fn start_and_wait(args: &SetupArgs, config: &NodeConfig) -> Result<v1::GetClusterStatusResponse, CliError> {
+async fn start_and_wait(
+    args: &SetupArgs,
+    config: &NodeConfig,
+) -> Result<v1::GetClusterStatusResponse, CliError> {
     if args.no_start || !Path::new("/run/systemd/system").exists() {
-        note(format!("waiting for the node; start it with: labkeeper node --config {}", args.config.display()));
+        note(format!(
+            "waiting for the node; start it with: labkeeper node --config {}",
+            args.config.display()
+        ));
     } else {
         run_step(Command::new("systemctl").args(["enable", "--now", "labkeeper.service"]))?;
     }
     let started = Instant::now();
     loop {
         match status::fetch(&local_node::client(config)?).await {
-            Err(_) if started.elapsed() < START_TIMEOUT => tokio::time::sleep(Duration::from_millis(100)).await,
+            Err(_) if started.elapsed() < START_TIMEOUT => {
+                tokio::time::sleep(Duration::from_millis(100)).await
+            }
             response => return response.map_err(|failure| CliError::from_wire(&failure.error)),
         }
     }
 }
 
-/// Returns the arguments of the `cluster join` or `cluster init` command that adds the node to a site.
+/// Returns the arguments of the `cluster join` or `cluster init` command that adds the node to a
+/// site.
 fn join_or_init_args(args: &SetupArgs) -> Result<Vec<&str>, CliError> {
     if let Some(to) = &args.to {
-        return Ok(["cluster", "join", "--to", to].into_iter().chain(args.join.iter().flat_map(|code| ["--code", code])).collect());
+        return Ok(["cluster", "join", "--to", to]
+            .into_iter()
+            .chain(args.join.iter().flat_map(|code| ["--code", code]))
+            .collect());
     }
-    if !(args.found || can_prompt() && ask_yes_no("Initialize a new site with this host as its first node?")?) {
+    if !(args.found
+        || can_prompt() && ask_yes_no("Initialize a new site with this host as its first node?")?)
+    {
         return Err(usage(
             "the node is running but belongs to no site",
             "run this again with --found to initialize a site, or run the command that the previous host printed",
         ));
     }
     let admin = args.admin.iter().flat_map(|name| ["--admin", name]);
-    Ok(["cluster", "init"].into_iter().chain((!args.open).then_some("--closed")).chain(admin).collect())
+    Ok(["cluster", "init"]
+        .into_iter()
+        .chain((!args.open).then_some("--closed"))
+        .chain(admin)
+        .collect())
 }
 
 /// Runs a subprocess and returns its standard output. The subprocess prints its own errors.
 fn run_step(command: &mut Command) -> Result<Vec<u8>, CliError> {
     let output = command.stderr(Stdio::inherit()).output();
-    let output = output.map_err(|error| CliError::internal(format!("{}: {error}", command.get_program().display())))?;
-    let unfinished = || CliError::failed_with(ErrorCode::NotInitialised, "setup did not finish", "fix the error above and run it again");
-    output.status.success().then_some(output.stdout).ok_or_else(unfinished)
+    let output = output.map_err(|error| {
+        CliError::internal(format!("{}: {error}", command.get_program().display()))
+    })?;
+    let unfinished = || {
+        CliError::failed_with(
+            ErrorCode::NotInitialised,
+            "setup did not finish",
+            "fix the error above and run it again",
+        )
+    };
+    output
+        .status
+        .success()
+        .then_some(output.stdout)
+        .ok_or_else(unfinished)
 }
 
 fn usage(message: &str, remedy: &str) -> CliError {
@@ -240,14 +412,37 @@ mod tests {
     fn settings_generate_a_valid_node_toml_and_are_quoted() {
         let parse = |name, address, reach| {
             NodeConfig::parse(
-                &NodeSettings { name, address, reach, ports: PORTS, data_dir: DATA_DIR, closed: true, seed: None }.to_toml(),
+                &NodeSettings {
+                    name,
+                    address,
+                    reach,
+                    ports: PORTS,
+                    data_dir: DATA_DIR,
+                    closed: true,
+                    seed: None,
+                }
+                .to_toml(),
                 "f",
             )
         };
         let config = parse("cryo-a", "fd00::5", "cryo, furnace").expect("a node");
-        assert_eq!((config.advertise_grpc.as_str(), config.listen_http.to_string().as_str()), ("[fd00::5]:7600", "[::]:7680"));
-        assert_eq!((config.reach, config.closed), (vec!["cryo".to_owned(), "furnace".to_owned()], true));
-        assert!(parse("witness", "w.lab.example", "none").expect("a node").reach.is_empty());
+        assert_eq!(
+            (
+                config.advertise_grpc.as_str(),
+                config.listen_http.to_string().as_str()
+            ),
+            ("[fd00::5]:7600", "[::]:7680")
+        );
+        assert_eq!(
+            (config.reach, config.closed),
+            (vec!["cryo".to_owned(), "furnace".to_owned()], true)
+        );
+        assert!(
+            parse("witness", "w.lab.example", "none")
+                .expect("a node")
+                .reach
+                .is_empty()
+        );
         assert!(parse("a\" # b", "10.1.0.5", "*").is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! `labkeeper support`: collects diagnostics for a support request into one text file, which the user can review before sending it.
+//! `labkeeper support`: collects diagnostics for a support request into one text file, which the
+//! user can review before sending it.
 
 use super::node::LocalNodeArgs;
 use crate::client::Retry;
@@ -41,7 +42,10 @@ pub(crate) async fn run(args: &SupportArgs) -> Result<(), CliError> {
     let parts = [
         ("version", labkeeper(&["--version", "--json"])),
         ("configuration", Ok(safe_config(&config))),
-        ("doctor", labkeeper(&["doctor", "--config", &args.node.path().to_string_lossy()])),
+        (
+            "doctor",
+            labkeeper(&["doctor", "--config", &args.node.path().to_string_lossy()]),
+        ),
         ("status", labkeeper(&["cluster", "status", "--why"])),
         ("tree", labkeeper(&["tree"])),
         ("metrics", metrics(&config).await.map_err(io::Error::other)),
@@ -59,21 +63,45 @@ pub(crate) async fn run(args: &SupportArgs) -> Result<(), CliError> {
             ])),
         ),
     ];
-    let parts = parts.map(|(name, text)| (name, text.unwrap_or_else(|error| format!("not available: {error}\n"))));
-    output.table(&parts.each_ref().map(|(name, text)| vec![(*name).to_owned(), format!("{} lines", text.lines().count())]))?;
+    let parts = parts.map(|(name, text)| {
+        (
+            name,
+            text.unwrap_or_else(|error| format!("not available: {error}\n")),
+        )
+    });
+    output.table(&parts.each_ref().map(|(name, text)| {
+        vec![
+            (*name).to_owned(),
+            format!("{} lines", text.lines().count()),
+        ]
+    }))?;
     output.line(
         "The file names nodes, devices, addresses and users, but has no passwords, tokens or keys. Nothing is sent: review it first.",
     )?;
     if !args.yes && can_prompt() && !ask_yes_no(&format!("write {}?", args.file.display()))? {
         return Ok(());
     }
-    let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&args.file);
-    let written = file.and_then(|mut file| parts.iter().try_for_each(|(name, text)| writeln!(file, "===== {name} =====\n{text}")));
-    written
-        .map_err(|error| CliError::failed_with(ErrorCode::BadRequest, format!("{}: {error}", args.file.display()), "specify another file"))
+    let file = std::fs::File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&args.file);
+    let written = file.and_then(|mut file| {
+        parts
+            .iter()
+            .try_for_each(|(name, text)| writeln!(file, "===== {name} =====\n{text}"))
+    });
+    written.map_err(|error| {
+        CliError::failed_with(
+            ErrorCode::BadRequest,
+            format!("{}: {error}", args.file.display()),
+            "specify another file",
+        )
+    })
 }
 
-/// Formats an allowlist of configuration keys. The file's text is not copied, because a comment or a future key may contain a password.
+/// Formats an allowlist of configuration keys. The file's text is not copied, because a comment or
+/// a future key may contain a password.
 fn safe_config(config: &NodeConfig) -> String {
     let keys: [(&str, &dyn std::fmt::Debug); _] = [
         ("name", &config.name),
@@ -86,14 +114,25 @@ fn safe_config(config: &NodeConfig) -> String {
         ("timing", &config.timing),
         ("history", &config.history),
     ];
-    keys.map(|(key, value)| format!("{key}: {value:?}\n")).concat()
+    keys.map(|(key, value)| format!("{key}: {value:?}\n"))
+        .concat()
 }
 
 fn combined_output(command: &mut Command) -> io::Result<String> {
-    command.output().map(|output| String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    command.output().map(|output| {
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    })
 }
 
 async fn metrics(config: &NodeConfig) -> Result<String, CliError> {
-    let call = async |channel, _| TreeServiceClient::new(channel).get_metrics(v1::GetMetricsRequest {}).await;
-    Ok(local_node::client(config)?.call(Retry::Idempotent, call).await?.into_inner().text)
+    let call = async |channel, _| {
+        TreeServiceClient::new(channel)
+            .get_metrics(v1::GetMetricsRequest {})
+            .await
+    };
+    Ok(local_node::client(config)?
+        .call(Retry::Idempotent, call)
+        .await?
+        .into_inner()
+        .text)
 }

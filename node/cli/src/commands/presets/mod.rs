@@ -1,4 +1,5 @@
-//! `labkeeper preset`: saves, lists and compares presets. `restore` writes them, and `documents` handles their files and revisions.
+//! `labkeeper preset`: saves, lists and compares presets. `restore` writes them, and `documents`
+//! handles their files and revisions.
 
 mod restore;
 mod review;
@@ -23,8 +24,8 @@ use serde_json::json;
 pub(crate) enum PresetCommand {
     /// Save the current values of some tags as a preset
     ///
-    /// Each tag is saved with the value that its device has. A new preset switches outputs off first, and on last.
-    /// Saving an existing preset again keeps the order of its rows.
+    /// Each tag is saved with the value that its device has. A new preset switches outputs off
+    /// first, and on last. Saving an existing preset again keeps the order of its rows.
     Save(SaveArgs),
     /// List the presets, or their restores
     #[command(alias = "ls")]
@@ -46,8 +47,9 @@ pub(crate) enum PresetCommand {
     Diff(DiffArgs),
     /// Review a preset, and write its rows in their order
     ///
-    /// Nothing is written if a row would be refused. Each row waits until the one before is verified, and the first failure stops the
-    /// restore. Exits with status 0 only if every row succeeded.
+    /// Nothing is written if a row would be refused. Each row waits until the one before is
+    /// verified, and the first failure stops the restore. Exits with status 0 only if every row
+    /// succeeded.
     Restore {
         /// The preset's name
         name: String,
@@ -75,7 +77,8 @@ pub(crate) enum PresetCommand {
     Rm(documents::RemoveArgs),
     /// Write the site's presets into a directory
     Pull(sync::PullArgs),
-    /// Save the files of a directory in the site, unless the site's presets have changed since the pull
+    /// Save the files of a directory in the site, unless the site's presets have changed since the
+    /// pull
     Push(sync::PushArgs),
     /// Check the files of a directory, without a node
     Check(sync::DirArgs),
@@ -128,16 +131,36 @@ pub(crate) async fn run(command: PresetCommand) -> Result<(), CliError> {
     let kind = DocumentKind::Preset;
     match command {
         PresetCommand::Save(args) => save(args).await,
-        PresetCommand::List { restores: true, client } => restore::list(&Client::new(&client)?, Output { json: client.json }).await,
-        PresetCommand::List { restores: false, client } => list(&client).await,
+        PresetCommand::List {
+            restores: true,
+            client,
+        } => restore::list(&Client::new(&client)?, Output { json: client.json }).await,
+        PresetCommand::List {
+            restores: false,
+            client,
+        } => list(&client).await,
         PresetCommand::Show { name, client } => show(name, &client).await,
         PresetCommand::Diff(args) if args.other.is_none() && args.name.contains(['/', '.']) => {
-            sync::diff(kind, &sync::DirArgs { dir: args.name.into(), client: args.client }).await
+            sync::diff(
+                kind,
+                &sync::DirArgs {
+                    dir: args.name.into(),
+                    client: args.client,
+                },
+            )
+            .await
         }
         PresetCommand::Diff(args) => diff(args).await,
         PresetCommand::Restore { name, options } => restore::restore(name, &options).await,
-        PresetCommand::Undo { restore: id, options } => restore::undo(id, &options).await,
-        PresetCommand::Cancel { restore: id, reason, client } => restore::cancel(id, reason, &client).await,
+        PresetCommand::Undo {
+            restore: id,
+            options,
+        } => restore::undo(id, &options).await,
+        PresetCommand::Cancel {
+            restore: id,
+            reason,
+            client,
+        } => restore::cancel(id, reason, &client).await,
         PresetCommand::Rm(args) => documents::remove(kind, &args).await,
         PresetCommand::Pull(args) => sync::pull(kind, &args).await,
         PresetCommand::Push(args) => sync::push(kind, &args).await,
@@ -148,13 +171,32 @@ pub(crate) async fn run(command: PresetCommand) -> Result<(), CliError> {
 }
 
 async fn save(args: SaveArgs) -> Result<(), CliError> {
-    let (client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
+    let (client, output) = (
+        Client::new(&args.client)?,
+        Output {
+            json: args.client.json,
+        },
+    );
     let [at] = args.zone.unix_ms(&args.client, [args.at]).await?;
     // The time 0 would mean the current values.
     let at_unix_ms = at.map_or(0, |at| at.max(1));
-    let query = v1::CapturePresetRequest { selectors: args.selectors, at_unix_ms, name: args.name.clone() };
-    let capture = async |channel, _| Ok(PresetServiceClient::new(channel).capture_preset(query.clone()).await?.into_inner());
-    let v1::CapturePresetResponse { preset, omitted, revision: previous, differences } = client.call(Retry::Idempotent, capture).await?;
+    let query = v1::CapturePresetRequest {
+        selectors: args.selectors,
+        at_unix_ms,
+        name: args.name.clone(),
+    };
+    let capture = async |channel, _| {
+        Ok(PresetServiceClient::new(channel)
+            .capture_preset(query.clone())
+            .await?
+            .into_inner())
+    };
+    let v1::CapturePresetResponse {
+        preset,
+        omitted,
+        revision: previous,
+        differences,
+    } = client.call(Retry::Idempotent, capture).await?;
     for tag in &omitted {
         note(format!("omitted {}: {}", tag.tag, tag.reason));
     }
@@ -163,7 +205,11 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
     }
     let mut preset = preset.unwrap_or_default();
     if preset.rows.is_empty() {
-        return Err(CliError::failed_with(ErrorCode::DocumentInvalid, "no selected tag has a value to save", "select other tags"));
+        return Err(CliError::failed_with(
+            ErrorCode::DocumentInvalid,
+            "no selected tag has a value to save",
+            "select other tags",
+        ));
     }
     preset.description = args.description.unwrap_or(preset.description);
     let request = v1::SavePresetRequest {
@@ -174,24 +220,48 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
         actor: args.client.actor(),
         reason: args.reason,
     };
-    let send = async |channel, _| Ok(PresetServiceClient::new(channel).save_preset(request.clone()).await?.into_inner());
+    let send = async |channel, _| {
+        Ok(PresetServiceClient::new(channel)
+            .save_preset(request.clone())
+            .await?
+            .into_inner())
+    };
     let revision = client.call(Retry::Idempotent, send).await?.revision;
     if output.json {
         let mut document = preset_json(&args.name, revision, &preset);
         document["differences"] = json!(differences);
-        document["omitted"] = omitted.iter().map(|tag| json!({ "tag": tag.tag, "reason": tag.reason })).collect();
+        document["omitted"] = omitted
+            .iter()
+            .map(|tag| json!({ "tag": tag.tag, "reason": tag.reason }))
+            .collect();
         return output.json(&document, JsonLayout::Document);
     }
     print_rows(&client, output, &args.name, &preset).await?;
-    let replaced = if previous > 0 && previous != revision { format!(", which replaces revision {previous}") } else { String::new() };
-    output.line(format!("saved preset {} with {} as revision {revision}{replaced}", args.name, value::count(preset.rows.len(), "row")))
+    let replaced = if previous > 0 && previous != revision {
+        format!(", which replaces revision {previous}")
+    } else {
+        String::new()
+    };
+    output.line(format!(
+        "saved preset {} with {} as revision {revision}{replaced}",
+        args.name,
+        value::count(preset.rows.len(), "row")
+    ))
 }
 
 async fn list(args: &ClientArgs) -> Result<(), CliError> {
     let (client, output) = (Client::new(args)?, Output { json: args.json });
-    let send = async |channel, _| Ok(PresetServiceClient::new(channel).list_presets(v1::ListPresetsRequest {}).await?.into_inner());
+    let send = async |channel, _| {
+        Ok(PresetServiceClient::new(channel)
+            .list_presets(v1::ListPresetsRequest {})
+            .await?
+            .into_inner())
+    };
     let presets = client.call(Retry::Idempotent, send).await?.presets;
-    let (mut table, mut documents) = (vec![row(["NAME", "ROWS", "SAVED", "BY", "DESCRIPTION"])], Vec::new());
+    let (mut table, mut documents) = (
+        vec![row(["NAME", "ROWS", "SAVED", "BY", "DESCRIPTION"])],
+        Vec::new(),
+    );
     for preset in presets {
         let saved = preset.revision.unwrap_or_default();
         let time = Timestamp::from_millis(Timestamp(saved.time_unix_ns).as_millis());
@@ -204,7 +274,13 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
             "time": value::time(time),
         }));
         let age = format!("{} ago", value::age(time, clock::now()));
-        table.push(vec![preset.name, preset.row_count.to_string(), age, saved.author, preset.description.replace(char::is_control, " ")]);
+        table.push(vec![
+            preset.name,
+            preset.row_count.to_string(),
+            age,
+            saved.author,
+            preset.description.replace(char::is_control, " "),
+        ]);
     }
     if output.json {
         output.json(&documents, JsonLayout::Document)
@@ -218,14 +294,28 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
 async fn show(name: String, args: &ClientArgs) -> Result<(), CliError> {
     let (client, output) = (Client::new(args)?, Output { json: args.json });
     let request = v1::GetPresetRequest { name };
-    let send = async |channel, _| Ok(PresetServiceClient::new(channel).get_preset(request.clone()).await?.into_inner());
+    let send = async |channel, _| {
+        Ok(PresetServiceClient::new(channel)
+            .get_preset(request.clone())
+            .await?
+            .into_inner())
+    };
     let response = client.call(Retry::Idempotent, send).await?;
-    let (preset, saved) = (response.preset.unwrap_or_default(), response.revision.unwrap_or_default());
+    let (preset, saved) = (
+        response.preset.unwrap_or_default(),
+        response.revision.unwrap_or_default(),
+    );
     if output.json {
-        return output.json(&preset_json(&request.name, saved.revision, &preset), JsonLayout::Document);
+        return output.json(
+            &preset_json(&request.name, saved.revision, &preset),
+            JsonLayout::Document,
+        );
     }
     let age = value::age(Timestamp(saved.time_unix_ns), clock::now());
-    output.line(format!("preset {}, revision {}, saved {age} ago by {}", request.name, saved.revision, saved.author))?;
+    output.line(format!(
+        "preset {}, revision {}, saved {age} ago by {}",
+        request.name, saved.revision, saved.author
+    ))?;
     if !preset.description.is_empty() {
         output.line(preset.description.replace(char::is_control, " "))?;
     }
@@ -233,12 +323,28 @@ async fn show(name: String, args: &ClientArgs) -> Result<(), CliError> {
 }
 
 async fn diff(args: DiffArgs) -> Result<(), CliError> {
-    let (client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
+    let (client, output) = (
+        Client::new(&args.client)?,
+        Output {
+            json: args.client.json,
+        },
+    );
     let (other, actor) = (args.other.unwrap_or_default(), args.client.actor());
-    let query = v1::ComparePresetRequest { name: args.name, other, actor, ..Default::default() };
+    let query = v1::ComparePresetRequest {
+        name: args.name,
+        other,
+        actor,
+        ..Default::default()
+    };
     let v1::ComparePresetResponse { name, mut rows } = match compare(&client, &query).await {
-        Err(error) if error.has_code(ErrorCode::UnknownDocument) && std::path::Path::new(&query.name).is_dir() => {
-            return Err(error.with_hint(&format!("to compare the directory, add a slash: `labkeeper preset diff {}/`", query.name)));
+        Err(error)
+            if error.has_code(ErrorCode::UnknownDocument)
+                && std::path::Path::new(&query.name).is_dir() =>
+        {
+            return Err(error.with_hint(&format!(
+                "to compare the directory, add a slash: `labkeeper preset diff {}/`",
+                query.name
+            )));
         }
         response => response?,
     };
@@ -246,17 +352,34 @@ async fn diff(args: DiffArgs) -> Result<(), CliError> {
         return output.json(&review::json(&name, &rows), JsonLayout::Document);
     }
     review::warn(rows.iter());
-    let (total, equal) = (rows.len(), rows.iter().filter(|compared| compared.equal).count());
+    let (total, equal) = (
+        rows.len(),
+        rows.iter().filter(|compared| compared.equal).count(),
+    );
     rows.retain(|compared| args.all || !compared.equal);
     if !rows.is_empty() {
-        let heading = if query.other.is_empty() { "CURRENT".to_owned() } else { query.other.to_uppercase() };
-        review::lines(&rows, &heading).iter().try_for_each(|line| output.line(line))?;
+        let heading = if query.other.is_empty() {
+            "CURRENT".to_owned()
+        } else {
+            query.other.to_uppercase()
+        };
+        review::lines(&rows, &heading)
+            .iter()
+            .try_for_each(|line| output.line(line))?;
     }
     output.line(format!("{equal} of {} equal", value::count(total, "row")))
 }
 
-async fn compare(client: &Client, query: &v1::ComparePresetRequest) -> Result<v1::ComparePresetResponse, CliError> {
-    let send = async |channel, _| Ok(PresetServiceClient::new(channel).compare_preset(query.clone()).await?.into_inner());
+async fn compare(
+    client: &Client,
+    query: &v1::ComparePresetRequest,
+) -> Result<v1::ComparePresetResponse, CliError> {
+    let send = async |channel, _| {
+        Ok(PresetServiceClient::new(channel)
+            .compare_preset(query.clone())
+            .await?
+            .into_inner())
+    };
     Ok(client.call(Retry::Idempotent, send).await?)
 }
 
@@ -265,19 +388,36 @@ fn preset_json(name: &str, revision: u64, preset: &v1::Preset) -> serde_json::Va
     json!({ "name": name, "revision": revision, "description": preset.description, "rows": rows })
 }
 
-/// Prints the rows of a stored preset. Its comparison with itself supplies the labels, and without that the codes are shown.
-async fn print_rows(client: &Client, output: Output, name: &str, preset: &v1::Preset) -> Result<(), CliError> {
-    let query = v1::ComparePresetRequest { name: name.to_owned(), other: name.to_owned(), ..Default::default() };
+/// Prints the rows of a stored preset. Its comparison with itself supplies the labels, and without
+/// that the codes are shown.
+async fn print_rows(
+    client: &Client,
+    output: Output,
+    name: &str,
+    preset: &v1::Preset,
+) -> Result<(), CliError> {
+    let query = v1::ComparePresetRequest {
+        name: name.to_owned(),
+        other: name.to_owned(),
+        ..Default::default()
+    };
     let compared = compare(client, &query).await.unwrap_or_default().rows;
     let code = |saved: &v1::PresetRow| review::quantity(saved.value.as_ref(), "", "");
     let cells = |saved: &v1::PresetRow| {
         let is_same = |other: &v1::PresetRow| other.tag == saved.tag && code(other) == code(saved);
-        let label = compared.iter().find(|found| found.saved.as_ref().is_some_and(is_same)).map_or("", |found| found.saved_label.as_str());
+        let label = compared
+            .iter()
+            .find(|found| found.saved.as_ref().is_some_and(is_same))
+            .map_or("", |found| found.saved_label.as_str());
         row([
             saved.tag.as_str(),
             review::quantity(saved.value.as_ref(), label, &saved.unit).as_str(),
             if saved.no_wait { "no" } else { "yes" },
         ])
     };
-    output.table(&std::iter::once(row(["TAG", "VALUE", "WAIT"])).chain(preset.rows.iter().map(cells)).collect::<Vec<_>>())
+    output.table(
+        &std::iter::once(row(["TAG", "VALUE", "WAIT"]))
+            .chain(preset.rows.iter().map(cells))
+            .collect::<Vec<_>>(),
+    )
 }

@@ -1,8 +1,9 @@
-//! `labkeeper site export` and `site import`: exports alarms or tags from a site file or the active configuration to a CSV file, and
-//! imports them into a site file. Also imports the register table from a device manual.
+//! `labkeeper site export` and `site import`: exports alarms or tags from a site file or the active
+//! configuration to a CSV file, and imports them into a site file. Also imports the register table
+//! from a device manual.
 //!
-//! An export never overwrites a file, because the file may contain a user's edits. An import prints its changes and replaces the site file
-//! atomically.
+//! An export never overwrites a file, because the file may contain a user's edits. An import prints
+//! its changes and replaces the site file atomically.
 
 use super::json::ProblemJson;
 use super::variables::VariableArgs;
@@ -10,8 +11,8 @@ use crate::client::ClientArgs;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, value};
 use labkeeper_config::{
-    ColumnMapping, ConfigError, CsvKind, Encoding, ImportResult, Numbering, RegisterMapOptions, SiteFile, TextLength, export, import,
-    import_registers, read_text,
+    ColumnMapping, ConfigError, CsvKind, Encoding, ImportResult, Numbering, RegisterMapOptions,
+    SiteFile, TextLength, export, import, import_registers, read_text,
 };
 use labkeeper_model::ErrorCode;
 use labkeeper_model::site::{Table, WordOrder};
@@ -89,16 +90,19 @@ struct RegisterTableArgs {
     /// Meaning of non-standard column headers, such as "Addr=register,Label=name"
     #[arg(long, value_name = "HEAD=KEY,...", conflicts_with_all = CSV_FLAGS)]
     columns: Option<ColumnMapping>,
-    /// Number of the first register in the manual, 0 or 1; by default, numbers such as 40001 count from 1
+    /// Number of the first register in the manual, 0 or 1; by default, numbers such as 40001 count
+    /// from 1
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=1), conflicts_with_all = CSV_FLAGS)]
     base: Option<u8>,
     /// Treat all addresses as plain numbers in this Modbus table
     #[arg(long, value_parser = TABLES.map(Table::as_str), conflicts_with_all = CSV_FLAGS)]
     table: Option<String>,
-    /// Word order of multi-register values: most significant first (big) or least significant first (little)
+    /// Word order of multi-register values: most significant first (big) or least significant first
+    /// (little)
     #[arg(long, value_name = "ORDER", value_parser = ["big", "little"], conflicts_with_all = CSV_FLAGS)]
     word_order: Option<String>,
-    /// Whether the lengths of strings count bytes or registers; by default, this is inferred from the table
+    /// Whether the lengths of strings count bytes or registers; by default, this is inferred from
+    /// the table
     #[arg(long, value_name = "UNIT", value_parser = ["bytes", "registers"], conflicts_with_all = CSV_FLAGS)]
     text_length: Option<String>,
 }
@@ -108,13 +112,30 @@ const TABLES: [Table; 4] = [Table::Coil, Table::Discrete, Table::Input, Table::H
 
 impl RegisterTableArgs {
     fn options(&self) -> RegisterMapOptions {
-        let table = TABLES.into_iter().find(|table| Some(table.as_str()) == self.table.as_deref());
+        let table = TABLES
+            .into_iter()
+            .find(|table| Some(table.as_str()) == self.table.as_deref());
         RegisterMapOptions {
             device: self.device.clone().unwrap_or_default(),
             columns: self.columns.clone().unwrap_or_default(),
-            numbering: Numbering { base: self.base, table },
-            word_order: self.word_order.as_ref().map(|order| if order == "little" { WordOrder::Little } else { WordOrder::Big }),
-            text_length: self.text_length.as_ref().map(|unit| if unit == "bytes" { TextLength::Bytes } else { TextLength::Registers }),
+            numbering: Numbering {
+                base: self.base,
+                table,
+            },
+            word_order: self.word_order.as_ref().map(|order| {
+                if order == "little" {
+                    WordOrder::Little
+                } else {
+                    WordOrder::Big
+                }
+            }),
+            text_length: self.text_length.as_ref().map(|unit| {
+                if unit == "bytes" {
+                    TextLength::Bytes
+                } else {
+                    TextLength::Registers
+                }
+            }),
         }
     }
 }
@@ -138,33 +159,55 @@ struct ImportJson {
 /// Runs `site export`.
 ///
 /// # Errors
-/// Fails if the site file is invalid, no node responds, or the CSV file already exists or cannot be written.
+/// Fails if the site file is invalid, no node responds, or the CSV file already exists or cannot be
+/// written.
 pub(crate) async fn run_export(args: &ExportArgs) -> Result<(), CliError> {
     let (kind, file) = args.csv.kind_and_path();
     let site = match &args.site {
         Some(site) => SiteFile::load(site)?.site,
-        None => super::fetch_config(&args.client).await?.1.unwrap_or_default(),
+        None => super::fetch_config(&args.client)
+            .await?
+            .1
+            .unwrap_or_default(),
     };
     let text = export(&site, kind);
     let created = OpenOptions::new().write(true).create_new(true).open(file);
-    created.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| file_error(file, &error))?;
+    created
+        .and_then(|mut file| file.write_all(text.as_bytes()))
+        .map_err(|error| file_error(file, &error))?;
     let rows = match kind {
-        CsvKind::Alarms => site.devices.values().flat_map(|device| device.tags.values()).map(|tag| tag.alarms.len()).sum(),
+        CsvKind::Alarms => site
+            .devices
+            .values()
+            .flat_map(|device| device.tags.values())
+            .map(|tag| tag.alarms.len())
+            .sum(),
         CsvKind::Tags => site.tags().count(),
     };
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     let file = file.display().to_string();
-    if output.json { output.json(&ExportJson { file, rows }, JsonLayout::Document) } else { output.line(format!("{file}: {rows} rows")) }
+    if output.json {
+        output.json(&ExportJson { file, rows }, JsonLayout::Document)
+    } else {
+        output.line(format!("{file}: {rows} rows"))
+    }
 }
 
 /// Runs `site import`.
 ///
 /// # Errors
-/// Fails if the site file or the CSV file is invalid, or if the result cannot be written. The site file is then unchanged.
+/// Fails if the site file or the CSV file is invalid, or if the result cannot be written. The site
+/// file is then unchanged.
 pub(crate) async fn run_import(args: &ImportArgs) -> Result<(), CliError> {
     let name = args.site.display().to_string();
     let text = read_text(&args.site, ErrorCode::SiteUnreadable)?;
-    let imported = match args.variables.import((&text, &name), args.manual.device.as_deref()).await? {
+    let imported = match args
+        .variables
+        .import((&text, &name), args.manual.device.as_deref())
+        .await?
+    {
         Some(imported) => imported,
         None => import_csv(args, (&text, &name))?,
     };
@@ -173,7 +216,11 @@ pub(crate) async fn run_import(args: &ImportArgs) -> Result<(), CliError> {
     if is_written {
         replace_file(target, &imported.text).map_err(|error| file_error(target, &error))?;
     }
-    show(&imported, is_written.then_some(target.as_path()), Output { json: args.json })
+    show(
+        &imported,
+        is_written.then_some(target.as_path()),
+        Output { json: args.json },
+    )
 }
 
 fn import_csv(args: &ImportArgs, site: (&str, &str)) -> Result<ImportResult, ConfigError> {
@@ -197,15 +244,29 @@ fn show(imported: &ImportResult, written: Option<&Path>, output: Output) -> Resu
     let written = written.map(|path| path.display().to_string());
     if output.json {
         let problems = after.warnings.iter().map(Into::into).collect();
-        return output.json(&ImportJson { written, changes, problems }, JsonLayout::Document);
+        return output.json(
+            &ImportJson {
+                written,
+                changes,
+                problems,
+            },
+            JsonLayout::Document,
+        );
     }
-    after.warnings.iter().for_each(|warning| note(format!("warning: {warning}")));
+    after
+        .warnings
+        .iter()
+        .for_each(|warning| note(format!("warning: {warning}")));
     changes.iter().try_for_each(|change| output.line(change))?;
-    let file = written.map_or_else(|| "nothing was written".to_owned(), |file| format!("written to {file}"));
+    let file = written.map_or_else(
+        || "nothing was written".to_owned(),
+        |file| format!("written to {file}"),
+    );
     output.line(format!("{}; {file}", value::count(changes.len(), "change")))
 }
 
-/// Replaces a file atomically: a crash leaves either the old or the new contents. A symbolic link keeps pointing to the file.
+/// Replaces a file atomically: a crash leaves either the old or the new contents. A symbolic link
+/// keeps pointing to the file.
 pub(crate) fn replace_file(path: &Path, text: &str) -> io::Result<()> {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let mut temp_path = path.file_name().unwrap_or_default().to_owned();
@@ -221,5 +282,9 @@ pub(crate) fn replace_file(path: &Path, text: &str) -> io::Result<()> {
 }
 
 fn file_error(file: &Path, error: &io::Error) -> ConfigError {
-    ConfigError::unreadable(ErrorCode::SheetInvalid, &file.display().to_string(), &error.to_string())
+    ConfigError::unreadable(
+        ErrorCode::SheetInvalid,
+        &file.display().to_string(),
+        &error.to_string(),
+    )
 }

@@ -1,5 +1,6 @@
-//! `labkeeper driver`: forwards its arguments to the tools of the Python package. Only the parts that must work without that package are
-//! implemented here: supervising a driver process for a node, and starting the driver twins of a simulated site.
+//! `labkeeper driver`: forwards its arguments to the tools of the Python package. Only the parts
+//! that must work without that package are implemented here: supervising a driver process for a
+//! node, and starting the driver twins of a simulated site.
 
 use crate::client::ClientArgs;
 use crate::error::CliError;
@@ -14,7 +15,8 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
-/// Develop and install Python drivers: new, wrap, run, check, deploy, tags, install, host, invite, join, unpair, reset, twin
+/// Develop and install Python drivers: new, wrap, run, check, deploy, tags, install, host, invite,
+/// join, unpair, reset, twin
 #[derive(Debug, clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct DriverArgs {
@@ -25,16 +27,30 @@ pub(crate) struct DriverArgs {
     client: ClientArgs,
 }
 
-/// Returns the arguments of the Python tool. The commands that contact the site also get the client options, and `deploy` gets this
-/// program's path. They come first, so that the same options after the command take precedence.
+/// Returns the arguments of the Python tool. The commands that contact the site also get the client
+/// options, and `deploy` gets this program's path. They come first, so that the same options after
+/// the command take precedence.
 fn tool_arguments(args: DriverArgs) -> Vec<OsString> {
     let mut arguments = args.arguments;
     if arguments.first().is_some_and(|command| command == "deploy") {
         arguments.insert(1, program_option());
     }
-    if arguments.first().is_some_and(|command| ["deploy", "invite", "unpair"].iter().any(|name| command == *name)) {
-        arguments.insert(1, OsString::from(format!("--endpoint={}", args.client.endpoint.join(","))));
-        arguments.insert(1, OsString::from(format!("--timeout={}ms", args.client.timeout.as_millis().max(1))));
+    if arguments.first().is_some_and(|command| {
+        ["deploy", "invite", "unpair"]
+            .iter()
+            .any(|name| command == *name)
+    }) {
+        arguments.insert(
+            1,
+            OsString::from(format!("--endpoint={}", args.client.endpoint.join(","))),
+        );
+        arguments.insert(
+            1,
+            OsString::from(format!(
+                "--timeout={}ms",
+                args.client.timeout.as_millis().max(1)
+            )),
+        );
         if let Some(actor) = args.client.actor {
             arguments.insert(1, OsString::from(format!("--as={actor}")));
         }
@@ -64,18 +80,30 @@ pub(crate) async fn run(args: DriverArgs) -> Result<(), CliError> {
 pub(crate) fn exec_python(module: &str, arguments: Vec<OsString>) -> CliError {
     let python = std::env::var_os("LABKEEPER_PYTHON").unwrap_or_else(|| "python3".into());
     // `-P` keeps a file in the current directory from shadowing a module.
-    let check_script = "import importlib.util, sys; sys.exit(not importlib.util.find_spec('labkeeper'))";
-    let reason = match Command::new(&python).args(["-P", "-c", check_script]).output() {
-        Ok(checked) if checked.status.success() => Command::new(&python).args(["-P", "-m", module]).args(arguments).exec().to_string(),
+    let check_script =
+        "import importlib.util, sys; sys.exit(not importlib.util.find_spec('labkeeper'))";
+    let reason = match Command::new(&python)
+        .args(["-P", "-c", check_script])
+        .output()
+    {
+        Ok(checked) if checked.status.success() => Command::new(&python)
+            .args(["-P", "-m", module])
+            .args(arguments)
+            .exec()
+            .to_string(),
         Ok(_) => "the package labkeeper is not installed, or Python is older than 3.11".to_owned(),
         Err(error) => error.to_string(),
     };
     let remedy = "install the package labkeeper (docs/start/python.md), or set LABKEEPER_PYTHON to a Python that has it";
-    CliError::usage(ErrorCode::BadRequest, format!("{}: {reason}", python.display()), remedy)
+    CliError::usage(
+        ErrorCode::BadRequest,
+        format!("{}: {reason}", python.display()),
+        remedy,
+    )
 }
 
-/// Supervises a driver process on behalf of `labkeeper-drivers@.service`. Standard input is a node's connection, on which the node first
-/// sends the digest of the driver code.
+/// Supervises a driver process on behalf of `labkeeper-drivers@.service`. Standard input is a
+/// node's connection, on which the node first sends the digest of the driver code.
 async fn supervise_for_node() -> Result<(), CliError> {
     labkeeper_host::init_logging();
     let read_digest = || -> std::io::Result<_> {
@@ -86,21 +114,36 @@ async fn supervise_for_node() -> Result<(), CliError> {
         Ok((port, String::from_utf8_lossy(&digest).into_owned()))
     };
     let remedy = "this command is run by labkeeper-drivers.socket";
-    let (port, digest) =
-        read_digest().map_err(|error| CliError::usage(ErrorCode::BadRequest, format!("no node has connected: {error}"), remedy))?;
+    let (port, digest) = read_digest().map_err(|error| {
+        CliError::usage(
+            ErrorCode::BadRequest,
+            format!("no node has connected: {error}"),
+            remedy,
+        )
+    })?;
     run_driver_process(InstalledDrivers::at(None), digest, port.into()).await;
     Ok(())
 }
 
-/// Starts a twin (simulator) at the address of each Python device whose TCP link the node manages. The twins exit with this process.
+/// Starts a twin (simulator) at the address of each Python device whose TCP link the node manages.
+/// The twins exit with this process.
 pub(crate) fn start_twins(site: &SiteSpec) -> Vec<tokio::process::Child> {
     let mut twins = vec![];
     for (name, device) in &site.devices {
-        let Some(python) = device.python.as_ref().filter(|python| python.link == PythonLink::Tcp) else { continue };
+        let Some(python) = device
+            .python
+            .as_ref()
+            .filter(|python| python.link == PythonLink::Tcp)
+        else {
+            continue;
+        };
         let command = InstalledDrivers::at(None).command(&python.digest, "labkeeper.driver._twin");
-        match command
-            .and_then(|mut twin| twin.args([&python.class, &device.address]).stdin(Stdio::piped()).stdout(std::io::stderr()).spawn())
-        {
+        match command.and_then(|mut twin| {
+            twin.args([&python.class, &device.address])
+                .stdin(Stdio::piped())
+                .stdout(std::io::stderr())
+                .spawn()
+        }) {
             Ok(twin) => twins.push(twin),
             Err(error) => note(format!("{name} is not simulated: {error}")),
         }

@@ -33,7 +33,13 @@ impl From<&Finding> for ProblemJson {
 impl From<v1::SiteProblem> for ProblemJson {
     fn from(problem: v1::SiteProblem) -> Self {
         let (what, remedy) = (problem.what, problem.remedy);
-        Self { severity: severity(problem.is_error), line: None, key: problem.path.join("."), what, remedy }
+        Self {
+            severity: severity(problem.is_error),
+            line: None,
+            key: problem.path.join("."),
+            what,
+            remedy,
+        }
     }
 }
 
@@ -75,7 +81,15 @@ impl CheckJson {
             },
             Err(error) => {
                 let problems = error.findings.iter().map(Into::into).collect();
-                Self { file, ok: false, code: Some(error.code.to_string()), problems, segments: 0, devices: 0, tags: 0 }
+                Self {
+                    file,
+                    ok: false,
+                    code: Some(error.code.to_string()),
+                    problems,
+                    segments: 0,
+                    devices: 0,
+                    tags: 0,
+                }
             }
         }
     }
@@ -111,21 +125,48 @@ struct InterruptionJson {
 }
 
 fn interruptions(interruptions: Vec<v1::Interruption>) -> Vec<InterruptionJson> {
-    interruptions.into_iter().map(|v1::Interruption { device, description }| InterruptionJson { device, description }).collect()
+    interruptions
+        .into_iter()
+        .map(
+            |v1::Interruption {
+                 device,
+                 description,
+             }| InterruptionJson {
+                device,
+                description,
+            },
+        )
+        .collect()
 }
 
 impl From<v1::PlanSiteResponse> for PlanJson {
     fn from(plan: v1::PlanSiteResponse) -> Self {
         Self {
             base_version: plan.base_version,
-            undone_edits: plan.undone_edits.into_iter().map(|edit| edit.change).collect(),
+            undone_edits: plan
+                .undone_edits
+                .into_iter()
+                .map(|edit| edit.change)
+                .collect(),
             changes: plan.changes,
             problems: problems(plan.problems),
             interruptions: interruptions(plan.interruptions),
             formulas: plan
                 .formulas
                 .into_iter()
-                .map(|v1::FormulaPreview { tag, value, unit, note }| FormulaJson { tag, value, unit, note })
+                .map(
+                    |v1::FormulaPreview {
+                         tag,
+                         value,
+                         unit,
+                         note,
+                     }| FormulaJson {
+                        tag,
+                        value,
+                        unit,
+                        note,
+                    },
+                )
                 .collect(),
         }
     }
@@ -172,8 +213,16 @@ impl ShowJson {
     /// # Errors
     /// Fails if the generated TOML cannot be parsed again, which would be a bug.
     pub(crate) fn new(version: u64, site: Option<&SiteSpec>) -> Result<Self, CliError> {
-        let parse_error = |error: toml::de::Error| CliError::internal(format!("cannot print the site configuration: {}", error.message()));
-        let site = site.map(|site| toml::from_str(&to_toml(site))).transpose().map_err(parse_error)?;
+        let parse_error = |error: toml::de::Error| {
+            CliError::internal(format!(
+                "cannot print the site configuration: {}",
+                error.message()
+            ))
+        };
+        let site = site
+            .map(|site| toml::from_str(&to_toml(site)))
+            .transpose()
+            .map_err(parse_error)?;
         Ok(Self { version, site })
     }
 }
@@ -191,8 +240,14 @@ mod tests {
     #[test]
     fn check_json_keys_are_stable() {
         let good = CheckJson::new(Path::new("s.toml"), &SiteFile::parse(SITE, "s.toml"));
-        assert_eq!(text(&good), r#"{"file":"s.toml","ok":true,"code":null,"problems":[],"segments":1,"devices":0,"tags":0}"#);
-        let bad = CheckJson::new(Path::new("s.toml"), &SiteFile::parse("[site]\nname = 1\n", "s.toml"));
+        assert_eq!(
+            text(&good),
+            r#"{"file":"s.toml","ok":true,"code":null,"problems":[],"segments":1,"devices":0,"tags":0}"#
+        );
+        let bad = CheckJson::new(
+            Path::new("s.toml"),
+            &SiteFile::parse("[site]\nname = 1\n", "s.toml"),
+        );
         assert_eq!(
             text(&bad),
             concat!(
@@ -204,9 +259,20 @@ mod tests {
 
     #[test]
     fn plan_apply_and_show_json_keys_are_stable() {
-        let plan = v1::PlanSiteResponse { base_version: 3, changes: vec!["+ devices.a".into()], ..Default::default() };
-        assert_eq!(text(&PlanJson::from(plan.clone())), r#"{"base_version":3,"changes":["+ devices.a"],"problems":[]}"#);
-        let response = v1::ApplySiteResponse { version: 4, log_index: 9, ..v1::ApplySiteResponse::default() };
+        let plan = v1::PlanSiteResponse {
+            base_version: 3,
+            changes: vec!["+ devices.a".into()],
+            ..Default::default()
+        };
+        assert_eq!(
+            text(&PlanJson::from(plan.clone())),
+            r#"{"base_version":3,"changes":["+ devices.a"],"problems":[]}"#
+        );
+        let response = v1::ApplySiteResponse {
+            version: 4,
+            log_index: 9,
+            ..v1::ApplySiteResponse::default()
+        };
         assert_eq!(
             text(&ApplyJson::new(plan, response)),
             r#"{"version":4,"log_index":9,"changes":["+ devices.a"],"problems":[],"error":null}"#
@@ -216,6 +282,9 @@ mod tests {
             text(&ShowJson::new(4, Some(&site)).expect("JSON")),
             r#"{"version":4,"site":{"segments":{"cryo":{"home":"a"}},"site":{"name":"Lab"}}}"#
         );
-        assert_eq!(text(&ShowJson::new(0, None).expect("JSON")), r#"{"version":0,"site":null}"#);
+        assert_eq!(
+            text(&ShowJson::new(0, None).expect("JSON")),
+            r#"{"version":0,"site":null}"#
+        );
     }
 }

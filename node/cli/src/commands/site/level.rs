@@ -1,7 +1,8 @@
 //! Adapts a site configuration to a site below feature level 4. The module does no I/O.
 //!
-//! Imports and `driver wrap` do not know the site's level, so the keys that they generate are left out with a warning. Other keys of
-//! level 4 are refused here, because a node of an older version would drop them silently.
+//! Imports and `driver wrap` do not know the site's level, so the keys that they generate are left
+//! out with a warning. Other keys of level 4 are refused here, because a node of an older version
+//! would drop them silently.
 
 use crate::error::CliError;
 use labkeeper_drivers::capabilities;
@@ -18,19 +19,39 @@ pub(super) const LEVEL_UNCHANGED: u32 = 4;
 /// Fails if another key needs level 4.
 pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliError> {
     if site.resume_unattended || site.resume_within != SiteSpec::RESUME_WITHIN_DEFAULT {
-        return Err(CliError::failed(ErrorCode::LevelNeeded, "site.resume_within and site.resume_unattended require feature level 4"));
+        return Err(CliError::failed(
+            ErrorCode::LevelNeeded,
+            "site.resume_within and site.resume_unattended require feature level 4",
+        ));
     }
     if !site.browser_editing {
-        return Err(CliError::failed(ErrorCode::LevelNeeded, "site.browser_editing requires feature level 4"));
+        return Err(CliError::failed(
+            ErrorCode::LevelNeeded,
+            "site.browser_editing requires feature level 4",
+        ));
     }
-    if let Some((name, _)) = site.publish.iter().find(|(_, publish)| publish.epics.as_ref().is_some_and(|epics| epics.ioc_types)) {
-        return Err(CliError::failed(ErrorCode::LevelNeeded, format!("publish.{name}.ioc_types requires feature level 4")));
+    if let Some((name, _)) = site
+        .publish
+        .iter()
+        .find(|(_, publish)| publish.epics.as_ref().is_some_and(|epics| epics.ioc_types))
+    {
+        return Err(CliError::failed(
+            ErrorCode::LevelNeeded,
+            format!("publish.{name}.ioc_types requires feature level 4"),
+        ));
     }
     let mut warnings = Vec::new();
     for (name, device) in &mut site.devices {
-        let changes = [remove_move_keys(device), remove_relative_tolerances(device), remove_needs_value(device)];
+        let changes = [
+            remove_move_keys(device),
+            remove_relative_tolerances(device),
+            remove_needs_value(device),
+        ];
         if let Some(key) = remaining_key(device) {
-            return Err(CliError::failed(ErrorCode::LevelNeeded, format!("devices.{name}.{key} requires feature level 4")));
+            return Err(CliError::failed(
+                ErrorCode::LevelNeeded,
+                format!("devices.{name}.{key} requires feature level 4"),
+            ));
         }
         warnings.extend(changes.into_iter().flatten().map(|change| v1::SiteProblem {
             is_error: false,
@@ -46,51 +67,108 @@ pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliErro
 fn remove_move_keys(device: &mut DeviceSpec) -> Option<String> {
     let (is_confirmed, mut changed) = (capabilities(device).confirms_final_value, Vec::new());
     for (name, tag) in device.tags.iter_mut() {
-        let has_evidence = is_confirmed || tag.verify.as_ref().is_some_and(|verify| verify.readback != *name);
-        if has_evidence && tag.source.variable().is_some() && (tag.stop.is_some() || tag.done.is_some()) {
+        let has_evidence = is_confirmed
+            || tag
+                .verify
+                .as_ref()
+                .is_some_and(|verify| verify.readback != *name);
+        if has_evidence
+            && tag.source.variable().is_some()
+            && (tag.stop.is_some() || tag.done.is_some())
+        {
             (tag.stop, tag.done) = (None, None);
             changed.push(name.as_str());
         }
     }
-    (!changed.is_empty()).then(|| format!("`stop` and `done` are left out, so no stop reaches {}", changed.join(", ")))
+    (!changed.is_empty()).then(|| {
+        format!(
+            "`stop` and `done` are left out, so no stop reaches {}",
+            changed.join(", ")
+        )
+    })
 }
 
-/// A wrapped instrument rounds its setpoints, so it gets the fixed tolerance that version 0.3 generated from its limits.
+/// A wrapped instrument rounds its setpoints, so it gets the fixed tolerance that version 0.3
+/// generated from its limits.
 fn remove_relative_tolerances(device: &mut DeviceSpec) -> Option<String> {
     let (may_be_wrapped, mut changed) = (device.driver == DriverKind::Python, Vec::new());
     for (name, tag) in device.tags.iter_mut() {
-        let Some(verify) = tag.verify.as_mut().filter(|verify| verify.relative > 0.0) else { continue };
+        let Some(verify) = tag.verify.as_mut().filter(|verify| verify.relative > 0.0) else {
+            continue;
+        };
         let relative = std::mem::take(&mut verify.relative);
-        if let Some(limits) = tag.limits.as_ref().filter(|_| may_be_wrapped && verify.tolerance <= 0.0) {
+        if let Some(limits) = tag
+            .limits
+            .as_ref()
+            .filter(|_| may_be_wrapped && verify.tolerance <= 0.0)
+        {
             verify.tolerance = relative * limits.min.abs().max(limits.max.abs());
         }
         changed.push(format!("{name} {}", verify.tolerance as f32));
     }
-    (!changed.is_empty()).then(|| format!("fixed tolerances replace `verify.relative`: {}", changed.join(", ")))
+    (!changed.is_empty()).then(|| {
+        format!(
+            "fixed tolerances replace `verify.relative`: {}",
+            changed.join(", ")
+        )
+    })
 }
 
 /// Changes the actions of a server, which an import has generated.
 fn remove_needs_value(device: &mut DeviceSpec) -> Option<String> {
     let mut changed = Vec::new();
     for (name, tag) in device.tags.iter_mut() {
-        if tag.source.variable().is_some() && tag.action.as_mut().is_some_and(|action| std::mem::take(&mut action.needs_value)) {
+        if tag.source.variable().is_some()
+            && tag
+                .action
+                .as_mut()
+                .is_some_and(|action| std::mem::take(&mut action.needs_value))
+        {
             changed.push(name.as_str());
         }
     }
-    (!changed.is_empty()).then(|| format!("`needs_value` is left out, so a run without a value sends 1 to {}", changed.join(", ")))
+    (!changed.is_empty()).then(|| {
+        format!(
+            "`needs_value` is left out, so a run without a value sends 1 to {}",
+            changed.join(", ")
+        )
+    })
 }
 
 /// Returns the first key of a device that needs level 4.
 fn remaining_key(device: &DeviceSpec) -> Option<String> {
-    let first = |keys: &[(&str, bool)]| keys.iter().find(|(_, is_set)| *is_set).map(|(key, _)| (*key).to_owned());
-    first(&[("alive", device.alive.is_some()), ("setpoint_alarm", !device.setpoint_alarm)]).or_else(|| {
+    let first = |keys: &[(&str, bool)]| {
+        keys.iter()
+            .find(|(_, is_set)| *is_set)
+            .map(|(key, _)| (*key).to_owned())
+    };
+    first(&[
+        ("alive", device.alive.is_some()),
+        ("setpoint_alarm", !device.setpoint_alarm),
+    ])
+    .or_else(|| {
         device.tags.iter().find_map(|(name, tag)| {
             let keys = [
                 ("stop", tag.stop.is_some()),
                 ("done", tag.done.is_some()),
-                ("bit", tag.source.variable().is_some_and(|source| source.bit.is_some())),
-                ("action.needs_value", tag.action.as_ref().is_some_and(|action| action.needs_value)),
-                ("action.timeout", tag.source.variable().is_some() && tag.action.as_ref().is_some_and(|action| action.timeout.is_some())),
+                (
+                    "bit",
+                    tag.source
+                        .variable()
+                        .is_some_and(|source| source.bit.is_some()),
+                ),
+                (
+                    "action.needs_value",
+                    tag.action.as_ref().is_some_and(|action| action.needs_value),
+                ),
+                (
+                    "action.timeout",
+                    tag.source.variable().is_some()
+                        && tag
+                            .action
+                            .as_ref()
+                            .is_some_and(|action| action.timeout.is_some()),
+                ),
                 ("max_age", tag.max_age.is_some()),
                 ("setpoint_alarm", !tag.setpoint_alarm),
                 ("measure_needs_operate", tag.measure_needs_operate),

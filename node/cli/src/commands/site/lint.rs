@@ -1,5 +1,5 @@
-//! `labkeeper site lint`: reports the problems that an alarm review would find in a site file. The findings are advice, so they never fail
-//! the command.
+//! `labkeeper site lint`: reports the problems that an alarm review would find in a site file. The
+//! findings are advice, so they never fail the command.
 
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note};
@@ -30,7 +30,12 @@ struct FindingJson<'a> {
 impl<'a> From<&'a LintFinding> for FindingJson<'a> {
     fn from(finding: &'a LintFinding) -> Self {
         let alarm = (!finding.subject.is_empty()).then_some(finding.subject.as_str());
-        Self { rule: finding.rule, alarm, what: &finding.message, remedy: finding.remedy }
+        Self {
+            rule: finding.rule,
+            alarm,
+            what: &finding.message,
+            remedy: finding.remedy,
+        }
     }
 }
 
@@ -41,17 +46,43 @@ impl<'a> From<&'a LintFinding> for FindingJson<'a> {
 pub(crate) fn run(file: &Path, output: Output) -> Result<(), CliError> {
     let checked = SiteFile::load(file)?;
     let lint = Lint::of(&checked.site);
-    let priorities = || Priority::ALL.iter().map(|(_, name)| *name).zip(lint.priorities);
+    let priorities = || {
+        Priority::ALL
+            .iter()
+            .map(|(_, name)| *name)
+            .zip(lint.priorities)
+    };
     if output.json {
         let findings = lint.findings.iter().map(Into::into).collect();
-        let json = LintJson { file: file.display().to_string(), priorities: priorities().collect(), findings };
+        let json = LintJson {
+            file: file.display().to_string(),
+            priorities: priorities().collect(),
+            findings,
+        };
         return output.json(&json, JsonLayout::Document);
     }
-    checked.warnings.iter().for_each(|warning| note(format!("warning: {warning}")));
+    checked
+        .warnings
+        .iter()
+        .for_each(|warning| note(format!("warning: {warning}")));
     for finding in &lint.findings {
-        let subject = if finding.subject.is_empty() { "alarms" } else { &finding.subject };
-        output.line(format!("{subject}: {}: {}; {}", finding.rule, finding.message, finding.remedy))?;
+        let subject = if finding.subject.is_empty() {
+            "alarms"
+        } else {
+            &finding.subject
+        };
+        output.line(format!(
+            "{subject}: {}: {}; {}",
+            finding.rule, finding.message, finding.remedy
+        ))?;
     }
-    let counts: Vec<String> = priorities().map(|(name, count)| format!("{count} {name}")).collect();
-    output.line(format!("{}: {} findings; {}", file.display(), lint.findings.len(), counts.join(", ")))
+    let counts: Vec<String> = priorities()
+        .map(|(name, count)| format!("{count} {name}"))
+        .collect();
+    output.line(format!(
+        "{}: {} findings; {}",
+        file.display(),
+        lint.findings.len(),
+        counts.join(", ")
+    ))
 }

@@ -1,4 +1,5 @@
-//! `labkeeper site`: validates a site configuration, shows what it would change, applies it, and shows the active one.
+//! `labkeeper site`: validates a site configuration, shows what it would change, applies it, and
+//! shows the active one.
 //!
 //! ```text
 //! check, lint, schema, import: no cluster    export: file or cluster    plan: file and cluster    apply: plan, confirm, commit
@@ -54,7 +55,8 @@ pub(crate) enum SiteCommand {
     Show(ClientArgs),
     /// Export alarms or tags to a CSV file
     Export(ExportArgs),
-    /// Import alarms, tags or a register table from a CSV file, or the variables of an EPICS, OPC UA or SECoP server, into a site file
+    /// Import alarms, tags or a register table from a CSV file, or the variables of an EPICS, OPC
+    /// UA or SECoP server, into a site file
     Import(Box<ImportArgs>),
 }
 
@@ -117,7 +119,11 @@ pub(crate) async fn run(command: SiteCommand) -> Result<(), CliError> {
 /// Reads and validates a site file, including the checks that only the drivers can make.
 pub(crate) fn load(path: &std::path::Path) -> Result<SiteFile, labkeeper_config::ConfigError> {
     let text = labkeeper_config::read_text(path, ErrorCode::SiteUnreadable)?;
-    SiteFile::parse_with(&text, &path.display().to_string(), labkeeper_drivers::line::check)
+    SiteFile::parse_with(
+        &text,
+        &path.display().to_string(),
+        labkeeper_drivers::line::check,
+    )
 }
 
 fn check(args: &CheckArgs) -> Result<(), CliError> {
@@ -130,7 +136,9 @@ fn check(args: &CheckArgs) -> Result<(), CliError> {
     if output.json {
         return Ok(());
     }
-    file.warnings.iter().for_each(|warning| note(format!("warning: {warning}")));
+    file.warnings
+        .iter()
+        .for_each(|warning| note(format!("warning: {warning}")));
     output.line(format!("{}: {}", args.file.display(), summary(&file.site)))
 }
 
@@ -141,14 +149,20 @@ fn summary(site: &SiteSpec) -> String {
 
 /// Counts the parts of a site: "1 segment, 2 devices, 6 tags".
 pub(crate) fn describe_size(site: &SiteSpec) -> String {
-    [value::count(site.segments.len(), "segment"), value::count(site.devices.len(), "device"), value::count(site.tags().count(), "tag")]
-        .join(", ")
+    [
+        value::count(site.segments.len(), "segment"),
+        value::count(site.devices.len(), "device"),
+        value::count(site.tags().count(), "tag"),
+    ]
+    .join(", ")
 }
 
 async fn plan(args: &FileArgs) -> Result<(), CliError> {
     let mut file = load(&args.file)?;
     let (plan, _) = plan_for_level(&args.client, &mut file.site).await?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
         return output.json(&PlanJson::from(plan), JsonLayout::Document);
     }
@@ -157,18 +171,38 @@ async fn plan(args: &FileArgs) -> Result<(), CliError> {
 
 async fn apply(args: ApplyArgs) -> Result<(), CliError> {
     let mut file = load(&args.file.file)?;
-    let output = Output { json: args.file.client.json };
+    let output = Output {
+        json: args.file.client.json,
+    };
     let (plan, warnings) = plan_for_level(&args.file.client, &mut file.site).await?;
-    if let Some(expected) = args.base_version.filter(|expected| *expected != plan.base_version) {
-        let message = format!("the site configuration has version {}, not {expected}", plan.base_version);
-        return Err(CliError::failed_with(ErrorCode::SiteConflict, message, "repeat the change on the current configuration"));
+    if let Some(expected) = args
+        .base_version
+        .filter(|expected| *expected != plan.base_version)
+    {
+        let message = format!(
+            "the site configuration has version {}, not {expected}",
+            plan.base_version
+        );
+        return Err(CliError::failed_with(
+            ErrorCode::SiteConflict,
+            message,
+            "repeat the change on the current configuration",
+        ));
     }
     if !output.json {
         print_plan(output, &plan)?;
     }
     if plan.base_version > 0 && plan.changes.is_empty() {
-        let response = v1::ApplySiteResponse { version: plan.base_version, problems: warnings, ..v1::ApplySiteResponse::default() };
-        return if output.json { output.json(&ApplyJson::new(plan, response), JsonLayout::Document) } else { Ok(()) };
+        let response = v1::ApplySiteResponse {
+            version: plan.base_version,
+            problems: warnings,
+            ..v1::ApplySiteResponse::default()
+        };
+        return if output.json {
+            output.json(&ApplyJson::new(plan, response), JsonLayout::Document)
+        } else {
+            Ok(())
+        };
     }
     if !plan.undone_edits.is_empty() && !args.overwrite {
         return Err(pull::undo_refusal(&plan, &args.file.file));
@@ -195,39 +229,61 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
     rejection.map_or(Ok(()), |error| Err(CliError::from_wire(&error)))
 }
 
-async fn send(args: &ClientArgs, request: v1::ApplySiteRequest) -> Result<v1::ApplySiteResponse, CliError> {
-    /// Long enough for several elections, and for every node to store the configuration before it is committed.
+async fn send(
+    args: &ClientArgs,
+    request: v1::ApplySiteRequest,
+) -> Result<v1::ApplySiteResponse, CliError> {
+    /// Long enough for several elections, and for every node to store the configuration before it
+    /// is committed.
     const TIMEOUT_MIN: Duration = Duration::from_secs(20);
-    // The configuration is transferred three times: to the node, to the leader, and to the followers.
+    // The configuration is transferred three times: to the node, to the leader, and to the
+    // followers.
     let timeout = args.timeout.max(TIMEOUT_MIN) + max_transfer_time(request.encoded_len()) * 3;
     let client = Client::with_endpoints(args.endpoint.clone(), timeout)?;
-    // Do not retry after a broken connection: the retry could conflict with its own first attempt and be rejected.
+    // Do not retry after a broken connection: the retry could conflict with its own first attempt
+    // and be rejected.
     let response = client
         .call(Retry::AtMostOnce, async |channel, _| {
-            SiteServiceClient::new(channel).apply_site(request.clone()).await.map(Response::into_inner)
+            SiteServiceClient::new(channel)
+                .apply_site(request.clone())
+                .await
+                .map(Response::into_inner)
         })
         .await;
     match response {
-        Err(failure) if failure.kind == FailureKind::InDoubt => match applied_version(args, &request).await {
-            Some(version) => Ok(v1::ApplySiteResponse { version, ..Default::default() }),
-            None => Err(failure.into()),
-        },
+        Err(failure) if failure.kind == FailureKind::InDoubt => {
+            match applied_version(args, &request).await {
+                Some(version) => Ok(v1::ApplySiteResponse {
+                    version,
+                    ..Default::default()
+                }),
+                None => Err(failure.into()),
+            }
+        }
         response => Ok(response?),
     }
 }
 
-/// Checks whether a request with an unknown outcome was applied, and returns the resulting version. The node that received the request may
-/// have crashed before responding.
+/// Checks whether a request with an unknown outcome was applied, and returns the resulting version.
+/// The node that received the request may have crashed before responding.
 async fn applied_version(args: &ClientArgs, request: &v1::ApplySiteRequest) -> Option<u64> {
     let sent = SiteSpec::try_from(request.site.clone()?).ok()?;
     let (version, site) = fetch_config(args).await.ok()?;
     (site? == sent && Some(version) > request.expected_version).then_some(version)
 }
 
-/// Adapts a configuration to the site's feature level, and plans it. Also returns the warnings of that adaptation.
-async fn plan_for_level(args: &ClientArgs, site: &mut SiteSpec) -> Result<(v1::PlanSiteResponse, Vec<v1::SiteProblem>), CliError> {
+/// Adapts a configuration to the site's feature level, and plans it. Also returns the warnings of
+/// that adaptation.
+async fn plan_for_level(
+    args: &ClientArgs,
+    site: &mut SiteSpec,
+) -> Result<(v1::PlanSiteResponse, Vec<v1::SiteProblem>), CliError> {
     let mut plan = fetch_plan(args, site).await?;
-    let warnings = if plan.level < level::LEVEL_UNCHANGED { level::adapt(site)? } else { vec![] };
+    let warnings = if plan.level < level::LEVEL_UNCHANGED {
+        level::adapt(site)?
+    } else {
+        vec![]
+    };
     if !warnings.is_empty() {
         plan = fetch_plan(args, site).await?;
         plan.problems.extend_from_slice(&warnings);
@@ -236,11 +292,20 @@ async fn plan_for_level(args: &ClientArgs, site: &mut SiteSpec) -> Result<(v1::P
 }
 
 async fn fetch_plan(args: &ClientArgs, site: &SiteSpec) -> Result<v1::PlanSiteResponse, CliError> {
-    let request = v1::PlanSiteRequest { site: Some(site.into()) };
-    let client = Client::with_endpoints(args.endpoint.clone(), args.timeout + max_transfer_time(request.encoded_len()))?;
+    let request = v1::PlanSiteRequest {
+        site: Some(site.into()),
+    };
+    let client = Client::with_endpoints(
+        args.endpoint.clone(),
+        args.timeout + max_transfer_time(request.encoded_len()),
+    )?;
     let response = client.call(Retry::Idempotent, async |channel, _| {
-        let mut service = SiteServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-        service.plan_site(request.clone()).await.map(Response::into_inner)
+        let mut service =
+            SiteServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        service
+            .plan_site(request.clone())
+            .await
+            .map(Response::into_inner)
     });
     Ok(response.await?)
 }
@@ -248,23 +313,55 @@ async fn fetch_plan(args: &ClientArgs, site: &SiteSpec) -> Result<v1::PlanSiteRe
 fn print_plan(output: Output, plan: &v1::PlanSiteResponse) -> Result<(), CliError> {
     for problem in &plan.problems {
         let severity = if problem.is_error { "error" } else { "warning" };
-        note(format!("{severity}: {}: {}; {}", problem.path.join("."), problem.what, problem.remedy));
+        note(format!(
+            "{severity}: {}: {}; {}",
+            problem.path.join("."),
+            problem.what,
+            problem.remedy
+        ));
     }
     pull::warn_of_undone_edits(plan);
     match plan.changes.len() {
-        0 if plan.base_version > 0 => output.line(format!("no changes: the file matches version {}", plan.base_version)),
+        0 if plan.base_version > 0 => output.line(format!(
+            "no changes: the file matches version {}",
+            plan.base_version
+        )),
         0 => output.line("this would apply an empty site configuration"),
         count => {
-            plan.changes.iter().try_for_each(|change| output.line(change))?;
-            for v1::FormulaPreview { tag, value, unit, note } in &plan.formulas {
-                let result = if value.is_empty() { "no value yet".to_owned() } else { format!("{value} {unit}") };
-                let note = if note.is_empty() { String::new() } else { format!(" ({note})") };
+            plan.changes
+                .iter()
+                .try_for_each(|change| output.line(change))?;
+            for v1::FormulaPreview {
+                tag,
+                value,
+                unit,
+                note,
+            } in &plan.formulas
+            {
+                let result = if value.is_empty() {
+                    "no value yet".to_owned()
+                } else {
+                    format!("{value} {unit}")
+                };
+                let note = if note.is_empty() {
+                    String::new()
+                } else {
+                    format!(" ({note})")
+                };
                 output.line(format!("computes {tag}: {}{note}", result.trim_end()))?;
             }
-            for v1::Interruption { device, description } in &plan.interruptions {
+            for v1::Interruption {
+                device,
+                description,
+            } in &plan.interruptions
+            {
                 output.line(format!("interrupts {device}: {description}"))?;
             }
-            output.line(format!("{} to version {}", value::count(count, "change"), plan.base_version))
+            output.line(format!(
+                "{} to version {}",
+                value::count(count, "change"),
+                plan.base_version
+            ))
         }
     }
 }
@@ -272,7 +369,10 @@ fn print_plan(output: Output, plan: &v1::PlanSiteResponse) -> Result<(), CliErro
 async fn show(args: &ClientArgs) -> Result<(), CliError> {
     let output = Output { json: args.json };
     match fetch_config(args).await? {
-        (version, site) if output.json => output.json(&ShowJson::new(version, site.as_ref())?, JsonLayout::Document),
+        (version, site) if output.json => output.json(
+            &ShowJson::new(version, site.as_ref())?,
+            JsonLayout::Document,
+        ),
         (version, Some(site)) => output.text(&format!("# version {version}\n\n{}", to_toml(&site))),
         (_, None) => output.line("# no site has been applied yet: run `labkeeper site apply FILE`"),
     }
@@ -287,15 +387,26 @@ pub(crate) async fn fetch_config(args: &ClientArgs) -> Result<(u64, Option<SiteS
 }
 
 /// Fetches one of the recent versions, or the active one for 0.
-async fn fetch_version(args: &ClientArgs, version: u64) -> Result<(u64, Option<SiteSpec>), CliError> {
+async fn fetch_version(
+    args: &ClientArgs,
+    version: u64,
+) -> Result<(u64, Option<SiteSpec>), CliError> {
     let client = Client::new(args)?;
-    let mut request = v1::GetSiteRequest { page_size: PAGE_SIZE, version, ..Default::default() };
+    let mut request = v1::GetSiteRequest {
+        page_size: PAGE_SIZE,
+        version,
+        ..Default::default()
+    };
     let mut site = None;
     loop {
         let response = client
             .call(Retry::Idempotent, async |channel, _| {
-                let mut service = SiteServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-                service.get_site(request.clone()).await.map(Response::into_inner)
+                let mut service =
+                    SiteServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+                service
+                    .get_site(request.clone())
+                    .await
+                    .map(Response::into_inner)
             })
             .await;
         let response = match response {
@@ -310,7 +421,10 @@ async fn fetch_version(args: &ClientArgs, version: u64) -> Result<(u64, Option<S
             add_site_page(site.get_or_insert_default(), page);
         }
         if response.next_page_token.is_empty() {
-            let site = site.map(SiteSpec::try_from).transpose().map_err(|error| bad_response(&error))?;
+            let site = site
+                .map(SiteSpec::try_from)
+                .transpose()
+                .map_err(|error| bad_response(&error))?;
             return Ok((response.version, site));
         }
         request.page_token = response.next_page_token;

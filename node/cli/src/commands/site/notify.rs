@@ -1,4 +1,5 @@
-//! `labkeeper notify`: shows the delivery status of alarm notifications, and sends test notifications.
+//! `labkeeper notify`: shows the delivery status of alarm notifications, and sends test
+//! notifications.
 
 use crate::client::{Channel, Client, ClientArgs, Retry};
 use crate::error::CliError;
@@ -32,7 +33,8 @@ pub(crate) struct NotifyArgs {
 enum NotifyCommand {
     /// List the routes with their delivery status, and the pending and abandoned notifications
     Ls(LsArgs),
-    /// Send a test notification through a route, ignoring its filters, and wait for the first delivery attempt
+    /// Send a test notification through a route, ignoring its filters, and wait for the first
+    /// delivery attempt
     Test(TestArgs),
 }
 
@@ -139,13 +141,29 @@ fn non_empty(text: String) -> Option<String> {
 
 impl RouteJson {
     fn cells(&self) -> Vec<String> {
-        let to = self.webhook.then(|| "webhook".to_owned()).into_iter().chain(self.email.iter().cloned());
+        let to = self
+            .webhook
+            .then(|| "webhook".to_owned())
+            .into_iter()
+            .chain(self.email.iter().cloned());
         let to = to.collect::<Vec<_>>().join(", ");
         let waiting = self.waiting.to_string();
         let sent = self.told.to_string();
         let given_up = self.given_up.to_string();
-        let failing = self.failing.as_deref().or(self.refused.as_deref()).unwrap_or("-");
-        row([&self.name, &to, &waiting, &sent, self.told_at.as_deref().unwrap_or("-"), &given_up, failing])
+        let failing = self
+            .failing
+            .as_deref()
+            .or(self.refused.as_deref())
+            .unwrap_or("-");
+        row([
+            &self.name,
+            &to,
+            &waiting,
+            &sent,
+            self.told_at.as_deref().unwrap_or("-"),
+            &given_up,
+            failing,
+        ])
     }
 }
 
@@ -155,14 +173,23 @@ impl NotificationJson {
         let attempts = self.attempts.to_string();
         let next = self.next.as_deref().unwrap_or("abandoned");
         let error = self.error.as_deref().unwrap_or("-");
-        row([&number, &self.route, &self.transition, &self.alarm, &attempts, next, error])
+        row([
+            &number,
+            &self.route,
+            &self.transition,
+            &self.alarm,
+            &attempts,
+            next,
+            error,
+        ])
     }
 }
 
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if the cluster rejects the request, no node responds, or a test notification is not delivered.
+/// Fails if the cluster rejects the request, no node responds, or a test notification is not
+/// delivered.
 pub(crate) async fn run(args: NotifyArgs) -> Result<(), CliError> {
     match args.command {
         None => list(&args.list).await,
@@ -176,7 +203,9 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
     let routes: Vec<RouteJson> = response.routes.into_iter().map(Into::into).collect();
     let waiting: Vec<NotificationJson> = response.waiting.into_iter().map(Into::into).collect();
     let given_up: Vec<NotificationJson> = response.given_up.into_iter().map(Into::into).collect();
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
         let all = serde_json::json!({ "routes": routes, "waiting": waiting, "given_up": given_up });
         return output.json(&all, JsonLayout::Document);
@@ -184,18 +213,47 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
     if routes.is_empty() {
         return output.line("the site has no notification routes");
     }
-    let header = row(["ROUTE", "TO", "WAITING", "SENT", "LAST", "ABANDONED", "FAILING"]);
-    output.table(&std::iter::once(header).chain(routes.iter().map(RouteJson::cells)).collect::<Vec<_>>())?;
+    let header = row([
+        "ROUTE",
+        "TO",
+        "WAITING",
+        "SENT",
+        "LAST",
+        "ABANDONED",
+        "FAILING",
+    ]);
+    output.table(
+        &std::iter::once(header)
+            .chain(routes.iter().map(RouteJson::cells))
+            .collect::<Vec<_>>(),
+    )?;
     if waiting.is_empty() && given_up.is_empty() {
         return Ok(());
     }
     output.line("")?;
-    let header = row(["NUMBER", "ROUTE", "TRANSITION", "ALARM", "FAILED", "NEXT", "ERROR"]);
-    output.table(&std::iter::once(header).chain(waiting.iter().chain(&given_up).map(NotificationJson::cells)).collect::<Vec<_>>())
+    let header = row([
+        "NUMBER",
+        "ROUTE",
+        "TRANSITION",
+        "ALARM",
+        "FAILED",
+        "NEXT",
+        "ERROR",
+    ]);
+    output.table(
+        &std::iter::once(header)
+            .chain(waiting.iter().chain(&given_up).map(NotificationJson::cells))
+            .collect::<Vec<_>>(),
+    )
 }
 
 async fn fetch(client: &Client) -> Result<v1::ListNoticesResponse, CliError> {
-    let call = async |channel, _| service(channel).list_notices(v1::ListNoticesRequest {}).await.map(Response::into_inner);
+    let call = async |channel, _| {
+        service(channel)
+            .list_notices(v1::ListNoticesRequest {})
+            .await
+            .map(Response::into_inner)
+    };
     Ok(client.call(Retry::Idempotent, call).await?)
 }
 
@@ -203,32 +261,64 @@ async fn fetch(client: &Client) -> Result<v1::ListNoticesResponse, CliError> {
 async fn test(args: &TestArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let actor = args.client.actor();
-    let request = v1::TestNoticeRouteRequest { route: args.route.clone(), actor, reason: args.reason.clone() };
-    let call = async |channel, _| service(channel).test_notice_route(request.clone()).await.map(Response::into_inner);
+    let request = v1::TestNoticeRouteRequest {
+        route: args.route.clone(),
+        actor,
+        reason: args.reason.clone(),
+    };
+    let call = async |channel, _| {
+        service(channel)
+            .test_notice_route(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
     let key = client.call(Retry::AtMostOnce, call).await?.key;
     let started = clock::now();
     let deadline = Instant::now() + TEST_TIMEOUT;
     while Instant::now() < deadline {
         let response = fetch(&client).await?;
-        let pending = response.waiting.iter().chain(&response.given_up).find(|notification| notification.key == key);
+        let pending = response
+            .waiting
+            .iter()
+            .chain(&response.given_up)
+            .find(|notification| notification.key == key);
         match pending {
             None => {
-                let output = Output { json: args.client.json };
-                let sent = format!("{} accepted the message within {}: {key}", args.route, value::age(started, clock::now()));
-                let route = response.routes.iter().find(|route| route.name == args.route && route.webhook);
+                let output = Output {
+                    json: args.client.json,
+                };
+                let sent = format!(
+                    "{} accepted the message within {}: {key}",
+                    args.route,
+                    value::age(started, clock::now())
+                );
+                let route = response
+                    .routes
+                    .iter()
+                    .find(|route| route.name == args.route && route.webhook);
                 let body = route.and_then(|route| non_empty(route.test_response.clone()));
                 return if output.json {
-                    output.json(&serde_json::json!({ "key": key, "told": true, "response": body }), JsonLayout::Document)
+                    output.json(
+                        &serde_json::json!({ "key": key, "told": true, "response": body }),
+                        JsonLayout::Document,
+                    )
                 } else {
                     output.line(sent)?;
-                    body.map_or(Ok(()), |body| output.line(format!("the webhook responded: {body}")))
+                    body.map_or(Ok(()), |body| {
+                        output.line(format!("the webhook responded: {body}"))
+                    })
                 };
             }
-            Some(notification) if !notification.error.is_empty() => return Err(delivery_error(&args.route, &notification.error)),
+            Some(notification) if !notification.error.is_empty() => {
+                return Err(delivery_error(&args.route, &notification.error));
+            }
             Some(_) => sleep(POLL_INTERVAL).await,
         }
     }
-    Err(delivery_error(&args.route, "no delivery attempt has finished; check that there is a leader"))
+    Err(delivery_error(
+        &args.route,
+        "no delivery attempt has finished; check that there is a leader",
+    ))
 }
 
 fn delivery_error(route: &str, reason: &str) -> CliError {
@@ -267,13 +357,32 @@ mod tests {
             "next": "1970-01-01T00:00:02Z", "error": "no answer"
         });
         assert_eq!(serde_json::to_value(&json).expect("JSON"), expected);
-        assert_eq!(json.cells(), ["7", "ops", "RAISED", "a/b/c", "2", "1970-01-01T00:00:02Z", "no answer"]);
-        let route = v1::NoticeRoute { name: "ops".into(), webhook: true, email: vec!["ann@lab.org".into()], ..v1::NoticeRoute::default() };
+        assert_eq!(
+            json.cells(),
+            [
+                "7",
+                "ops",
+                "RAISED",
+                "a/b/c",
+                "2",
+                "1970-01-01T00:00:02Z",
+                "no answer"
+            ]
+        );
+        let route = v1::NoticeRoute {
+            name: "ops".into(),
+            webhook: true,
+            email: vec!["ann@lab.org".into()],
+            ..v1::NoticeRoute::default()
+        };
         let json = RouteJson::from(route);
         let expected = serde_json::json!({
             "name": "ops", "webhook": true, "email": ["ann@lab.org"], "waiting": 0, "told": 0, "told_at": null, "given_up": 0, "failing": null
         });
         assert_eq!(serde_json::to_value(&json).expect("JSON"), expected);
-        assert_eq!(json.cells(), ["ops", "webhook, ann@lab.org", "0", "0", "-", "0", "-"]);
+        assert_eq!(
+            json.cells(),
+            ["ops", "webhook, ann@lab.org", "0", "0", "-", "0", "-"]
+        );
     }
 }

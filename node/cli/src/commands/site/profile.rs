@@ -32,14 +32,25 @@ pub(crate) enum ProfileCommand {
 }
 
 fn parse_profile(name: &str) -> Result<Profile, String> {
-    let known = || Profile::ALL.iter().map(|profile| profile.name).collect::<Vec<_>>().join(", ");
-    Profile::ALL.iter().copied().find(|profile| profile.name == name).ok_or_else(|| format!("available profiles: {}", known()))
+    let known = || {
+        Profile::ALL
+            .iter()
+            .map(|profile| profile.name)
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
+    Profile::ALL
+        .iter()
+        .copied()
+        .find(|profile| profile.name == name)
+        .ok_or_else(|| format!("available profiles: {}", known()))
 }
 
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if the file cannot be read or written, or already contains the profile. The file is then unchanged.
+/// Fails if the file cannot be read or written, or already contains the profile. The file is then
+/// unchanged.
 pub(crate) fn run(command: ProfileCommand) -> Result<(), CliError> {
     match command {
         ProfileCommand::List { json } => list(Output { json }),
@@ -54,19 +65,37 @@ fn to_json(profile: &Profile) -> serde_json::Value {
 
 fn list(output: Output) -> Result<(), CliError> {
     if output.json {
-        return output.json(&Profile::ALL.iter().map(to_json).collect::<Vec<_>>(), JsonLayout::Document);
+        return output.json(
+            &Profile::ALL.iter().map(to_json).collect::<Vec<_>>(),
+            JsonLayout::Document,
+        );
     }
-    let rows = Profile::ALL.iter().map(|profile| row([profile.name, profile.description(), profile.test_status()]));
-    output.table(&std::iter::once(row(["PROFILE", "INSTRUMENT", "TESTING"])).chain(rows).collect::<Vec<_>>())
+    let rows = Profile::ALL
+        .iter()
+        .map(|profile| row([profile.name, profile.description(), profile.test_status()]));
+    output.table(
+        &std::iter::once(row(["PROFILE", "INSTRUMENT", "TESTING"]))
+            .chain(rows)
+            .collect::<Vec<_>>(),
+    )
 }
 
 fn add(profile: Profile, path: &Path, output: Output) -> Result<(), CliError> {
     let file = path.display().to_string();
     let text = profile.append_to(&read_text(path, ErrorCode::SiteUnreadable)?, &file)?;
-    replace_file(path, &text).map_err(|error| ConfigError::unreadable(ErrorCode::SiteUnreadable, &file, &error.to_string()))?;
+    replace_file(path, &text).map_err(|error| {
+        ConfigError::unreadable(ErrorCode::SiteUnreadable, &file, &error.to_string())
+    })?;
     if output.json {
         return output.json(&to_json(&profile), JsonLayout::Document);
     }
-    output.line(format!("{file}: added [profiles.{}]. {}.", profile.name, profile.test_status()))?;
-    output.line(format!("To use it, set profile = \"{}\" on a device, next to its segment and address.", profile.name))
+    output.line(format!(
+        "{file}: added [profiles.{}]. {}.",
+        profile.name,
+        profile.test_status()
+    ))?;
+    output.line(format!(
+        "To use it, set profile = \"{}\" on a device, next to its segment and address.",
+        profile.name
+    ))
 }

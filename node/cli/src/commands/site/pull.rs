@@ -1,4 +1,5 @@
-//! `labkeeper site pull`: writes the changes that were made in the browser into a site file. Also keeps an older file from undoing them.
+//! `labkeeper site pull`: writes the changes that were made in the browser into a site file. Also
+//! keeps an older file from undoing them.
 
 use super::csv::replace_file;
 use super::{RESPONSE_BYTES_MAX, fetch_version, load, plan_for_level};
@@ -20,7 +21,8 @@ use tonic::Response;
 pub(crate) struct PullArgs {
     /// Site file
     file: PathBuf,
-    /// Make the file match the active configuration, which discards the file's changes that are not applied
+    /// Make the file match the active configuration, which discards the file's changes that are not
+    /// applied
     #[arg(long)]
     all: bool,
     /// Only show what would change
@@ -45,7 +47,8 @@ struct PullJson {
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if the file is invalid, no node responds, or the changes do not fit the file. The file is then unchanged.
+/// Fails if the file is invalid, no node responds, or the changes do not fit the file. The file is
+/// then unchanged.
 pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
     let name = args.file.display().to_string();
     let text = read_text(&args.file, ErrorCode::SiteUnreadable)?;
@@ -53,11 +56,17 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
     let (plan, _) = plan_for_level(&args.client, &mut own.clone()).await?;
     // A node that has no version yet returns no configuration.
     let (version, Some(mut active)) = fetch_version(&args.client, plan.base_version).await? else {
-        return Err(CliError::failed_with(ErrorCode::BadRequest, "the site has no configuration yet", "run `labkeeper site apply FILE`"));
+        return Err(CliError::failed_with(
+            ErrorCode::BadRequest,
+            "the site has no configuration yet",
+            "run `labkeeper site apply FILE`",
+        ));
     };
     let mut base = match plan.undone_edits.iter().map(|edit| edit.version).min() {
         _ if args.all => own.clone(),
-        Some(oldest) => closest_version(&args.client, &own, oldest).await?.unwrap_or_else(|| own.clone()),
+        Some(oldest) => closest_version(&args.client, &own, oldest)
+            .await?
+            .unwrap_or_else(|| own.clone()),
         None => active.clone(),
     };
     let hidden = active.redacted_routes();
@@ -65,48 +74,97 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
     let hidden_before = base.redacted_routes();
     keep_routes(&mut base, &own, &[hidden_before, hidden.clone()].concat());
     for route in &hidden {
-        note(format!("notify.{route} is neither pulled nor compared, because reading its webhook needs the configure permission"));
+        note(format!(
+            "notify.{route} is neither pulled nor compared, because reading its webhook needs the configure permission"
+        ));
     }
     let pulled = pull((&text, &name), &base, &active)?;
     let is_written = !args.dry_run && pulled.text != text;
     if is_written {
-        let unwritable = |error: std::io::Error| ConfigError::unreadable(ErrorCode::SiteUnreadable, &name, &error.to_string());
+        let unwritable = |error: std::io::Error| {
+            ConfigError::unreadable(ErrorCode::SiteUnreadable, &name, &error.to_string())
+        };
         replace_file(&args.file, &pulled.text).map_err(unwritable)?;
     }
-    let (changes, unapplied) = (diff(&pulled.before, &pulled.after.site), diff(&active, &pulled.after.site));
-    let output = Output { json: args.client.json };
+    let (changes, unapplied) = (
+        diff(&pulled.before, &pulled.after.site),
+        diff(&active, &pulled.after.site),
+    );
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        return output.json(&PullJson { version, written: is_written.then_some(name), changes, unapplied }, JsonLayout::Document);
+        return output.json(
+            &PullJson {
+                version,
+                written: is_written.then_some(name),
+                changes,
+                unapplied,
+            },
+            JsonLayout::Document,
+        );
     }
     changes.iter().try_for_each(|change| output.line(change))?;
-    let outcome = if is_written { format!("written to {name}") } else { "nothing was written".to_owned() };
-    output.line(format!("{} from version {version}; {outcome}", value::count(changes.len(), "change")))?;
+    let outcome = if is_written {
+        format!("written to {name}")
+    } else {
+        "nothing was written".to_owned()
+    };
+    output.line(format!(
+        "{} from version {version}; {outcome}",
+        value::count(changes.len(), "change")
+    ))?;
     if !unapplied.is_empty() {
-        note("the file still differs from the site; `site apply` would make these changes, and `site pull --all` discards them:");
-        unapplied.iter().for_each(|change| note(format!("  {change}")));
+        note(
+            "the file still differs from the site; `site apply` would make these changes, and `site pull --all` discards them:",
+        );
+        unapplied
+            .iter()
+            .for_each(|change| note(format!("  {change}")));
     }
     Ok(())
 }
 
-/// Replaces these routes of a version with those of the file, so that a pull leaves them as they are.
+/// Replaces these routes of a version with those of the file, so that a pull leaves them as they
+/// are.
 fn keep_routes(version: &mut SiteSpec, own: &SiteSpec, routes: &[Name]) {
     version.routes.retain(|name, _| !routes.contains(name));
-    version.routes.extend(own.routes.iter().filter(|(name, _)| routes.contains(name)).map(|(name, route)| (name.clone(), route.clone())));
+    version.routes.extend(
+        own.routes
+            .iter()
+            .filter(|(name, _)| routes.contains(name))
+            .map(|(name, route)| (name.clone(), route.clone())),
+    );
 }
 
-/// Returns the version before `undone` that differs least from the file. The file may also lack earlier edits that it does not undo,
-/// because later ones have replaced them. The search ends at a version that came from a file.
-async fn closest_version(args: &ClientArgs, own: &SiteSpec, undone: u64) -> Result<Option<SiteSpec>, CliError> {
+/// Returns the version before `undone` that differs least from the file. The file may also lack
+/// earlier edits that it does not undo, because later ones have replaced them. The search ends at a
+/// version that came from a file.
+async fn closest_version(
+    args: &ClientArgs,
+    own: &SiteSpec,
+    undone: u64,
+) -> Result<Option<SiteSpec>, CliError> {
     let client = Client::new(args)?;
     let listed = client
         .call(Retry::Idempotent, async |channel, _| {
-            let mut service = SiteEditServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-            service.list_site_versions(v1::ListSiteVersionsRequest {}).await.map(Response::into_inner)
+            let mut service =
+                SiteEditServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service
+                .list_site_versions(v1::ListSiteVersionsRequest {})
+                .await
+                .map(Response::into_inner)
         })
         .await?;
     let (mut closest, mut least) = (None, usize::MAX);
-    for version in listed.versions.iter().filter(|version| version.number < undone) {
-        let Some(site) = fetch_version(args, version.number).await?.1 else { break };
+    for version in listed
+        .versions
+        .iter()
+        .filter(|version| version.number < undone)
+    {
+        let Some(site) = fetch_version(args, version.number).await?.1 else {
+            break;
+        };
         let difference = diff(&site, own).len();
         if difference < least {
             (closest, least) = (Some(site), difference);
@@ -120,15 +178,31 @@ async fn closest_version(args: &ClientArgs, own: &SiteSpec, undone: u64) -> Resu
 
 /// Warns of each edit in the browser that a plan would undo.
 pub(super) fn warn_of_undone_edits(plan: &v1::PlanSiteResponse) {
-    for v1::UndoneEdit { change, version, actor, time_unix_ns } in &plan.undone_edits {
+    for v1::UndoneEdit {
+        change,
+        version,
+        actor,
+        time_unix_ns,
+    } in &plan.undone_edits
+    {
         let time = value::to_milliseconds(&value::time(Timestamp(*time_unix_ns)));
-        note(format!("warning: this undoes an edit in the browser (version {version} by {}, {time}): {change}", actor.escape_debug()));
+        note(format!(
+            "warning: this undoes an edit in the browser (version {version} by {}, {time}): {change}",
+            actor.escape_debug()
+        ));
     }
 }
 
 /// Returns the refusal of a file that would undo edits in the browser.
 pub(super) fn undo_refusal(plan: &v1::PlanSiteResponse, file: &Path) -> CliError {
-    let message = format!("{} would undo {} from the browser", file.display(), value::count(plan.undone_edits.len(), "change"));
-    let remedy = format!("run `labkeeper site pull {}` first, or pass --overwrite", file.display());
+    let message = format!(
+        "{} would undo {} from the browser",
+        file.display(),
+        value::count(plan.undone_edits.len(), "change")
+    );
+    let remedy = format!(
+        "run `labkeeper site pull {}` first, or pass --overwrite",
+        file.display()
+    );
     CliError::failed_with(ErrorCode::SiteConflict, message, &remedy)
 }

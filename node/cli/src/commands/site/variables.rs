@@ -1,4 +1,5 @@
-//! `labkeeper site import --epics`, `--opcua` and `--secop`: adds the variables of a device's server to a site file.
+//! `labkeeper site import --epics`, `--opcua` and `--secop`: adds the variables of a device's
+//! server to a site file.
 
 use super::probe::variables::{browse, login, progress};
 use crate::client::positive_duration;
@@ -32,7 +33,8 @@ pub(super) struct VariableArgs {
     /// File with the password of the device's OPC UA user
     #[arg(long, value_name = "FILE", conflicts_with_all = FILE_FLAGS)]
     password_file: Option<PathBuf>,
-    /// Make the tags writable if the server allows it, and import its commands; by default all tags are read-only
+    /// Make the tags writable if the server allows it, and import its commands; by default all tags
+    /// are read-only
     #[arg(long, conflicts_with_all = FILE_FLAGS)]
     writable: bool,
     /// How long to wait for each response from the server
@@ -54,39 +56,91 @@ impl VariableArgs {
             }
             return Ok(Some((DriverKind::Epics, names)));
         }
-        let opcua = self.opcua.clone().map(|node| (DriverKind::OpcUa, vec![node]));
+        let opcua = self
+            .opcua
+            .clone()
+            .map(|node| (DriverKind::OpcUa, vec![node]));
         Ok(opcua.or_else(|| Some((DriverKind::Secop, self.secop.clone()?))))
     }
 
     /// Imports into the text of a site file. Returns `None` if the import has another source.
-    pub(super) async fn import(&self, (text, file): (&str, &str), device: Option<&str>) -> Result<Option<ImportResult>, CliError> {
-        let Some((driver, names)) = self.source()? else { return Ok(None) };
+    pub(super) async fn import(
+        &self,
+        (text, file): (&str, &str),
+        device: Option<&str>,
+    ) -> Result<Option<ImportResult>, CliError> {
+        let Some((driver, names)) = self.source()? else {
+            return Ok(None);
+        };
         let site = SiteFile::parse(text, file)?.site;
         let (name, spec) = find_device(&site, driver, device)?;
-        // A gate is bypassed, because a connection through it would displace the owner's. Browsing only reads.
-        let link = Link { address: spec.address.clone(), source: None, write_timeout: self.wait, gate: None };
-        let login = login((*spec.server).clone(), self.certificate.as_deref(), self.password_file.as_deref())?;
-        let catalog = browse(&BrowseRequest { driver, link, names, wait: self.wait, login, progress: progress() }).await?;
-        let tags = catalog.variables.into_iter().filter_map(|Variable { name, tag, .. }| match tag.access {
-            _ if self.writable => Some((name, tag)),
-            Access::Write => None,
-            _ => Some((name, TagSpec { access: Access::Read, limits: None, verify: None, stop: None, done: None, ..tag })),
-        });
+        // A gate is bypassed, because a connection through it would displace the owner's. Browsing
+        // only reads.
+        let link = Link {
+            address: spec.address.clone(),
+            source: None,
+            write_timeout: self.wait,
+            gate: None,
+        };
+        let login = login(
+            (*spec.server).clone(),
+            self.certificate.as_deref(),
+            self.password_file.as_deref(),
+        )?;
+        let catalog = browse(&BrowseRequest {
+            driver,
+            link,
+            names,
+            wait: self.wait,
+            login,
+            progress: progress(),
+        })
+        .await?;
+        let tags = catalog
+            .variables
+            .into_iter()
+            .filter_map(|Variable { name, tag, .. }| match tag.access {
+                _ if self.writable => Some((name, tag)),
+                Access::Write => None,
+                _ => Some((
+                    name,
+                    TagSpec {
+                        access: Access::Read,
+                        limits: None,
+                        verify: None,
+                        stop: None,
+                        done: None,
+                        ..tag
+                    },
+                )),
+            });
         Ok(Some(import_variables((text, file), name, tags.collect())?))
     }
 }
 
 /// Returns the named device, or else the only device with this driver.
-fn find_device<'s>(site: &'s SiteSpec, driver: DriverKind, wanted: Option<&str>) -> Result<(&'s Name, &'s DeviceSpec), CliError> {
-    let is_wanted = |(name, device): &(&Name, &DeviceSpec)| device.driver == driver && wanted.is_none_or(|wanted| name.as_str() == wanted);
+fn find_device<'s>(
+    site: &'s SiteSpec,
+    driver: DriverKind,
+    wanted: Option<&str>,
+) -> Result<(&'s Name, &'s DeviceSpec), CliError> {
+    let is_wanted = |(name, device): &(&Name, &DeviceSpec)| {
+        device.driver == driver && wanted.is_none_or(|wanted| name.as_str() == wanted)
+    };
     let driver = driver.as_str();
     let (message, remedy) = match site.devices.iter().filter(is_wanted).collect::<Vec<_>>()[..] {
         [one] => return Ok(one),
         [] => {
             let name = wanted.map(|name| format!(" {name}")).unwrap_or_default();
-            (format!("the site file has no device{name} with the driver {driver}"), "add it first, with segment, driver and address")
+            (
+                format!("the site file has no device{name} with the driver {driver}"),
+                "add it first, with segment, driver and address",
+            )
         }
-        _ => (format!("the site file has several devices with the driver {driver}"), "choose one with --device"),
+        _ => (
+            format!("the site file has several devices with the driver {driver}"),
+            "choose one with --device",
+        ),
     };
     Err(CliError::usage(ErrorCode::SiteInvalid, message, remedy))
 }

@@ -26,14 +26,31 @@ pub(crate) struct CancelArgs {
 /// # Errors
 /// Fails if the command is unknown, has started or has finished, or if no node responds.
 pub(crate) async fn run(args: CancelArgs) -> Result<(), CliError> {
-    let request = v1::CancelCommandRequest { id: args.id, actor: args.client.actor(), reason: args.reason };
+    let request = v1::CancelCommandRequest {
+        id: args.id,
+        actor: args.client.actor(),
+        reason: args.reason,
+    };
     // Cancelling is idempotent.
     let response = Client::new(&args.client)?
         .call(Retry::Idempotent, async |channel, _| {
-            CommandServiceClient::new(channel).cancel_command(request.clone()).await.map(Response::into_inner)
+            CommandServiceClient::new(channel)
+                .cancel_command(request.clone())
+                .await
+                .map(Response::into_inner)
         })
         .await?;
-    let command = CommandJson::try_from(response.command.ok_or_else(|| bad_response(&"missing command"))?)?;
-    let output = Output { json: args.client.json };
-    if output.json { output.json(&command, JsonLayout::Document) } else { output.line(command.describe()) }
+    let command = CommandJson::try_from(
+        response
+            .command
+            .ok_or_else(|| bad_response(&"missing command"))?,
+    )?;
+    let output = Output {
+        json: args.client.json,
+    };
+    if output.json {
+        output.json(&command, JsonLayout::Document)
+    } else {
+        output.line(command.describe())
+    }
 }

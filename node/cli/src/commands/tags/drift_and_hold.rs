@@ -1,4 +1,5 @@
-//! The tag states that a takeover can leave behind: a setpoint that differs from the device (drift), and a write hold.
+//! The tag states that a takeover can leave behind: a setpoint that differs from the device
+//! (drift), and a write hold.
 
 use crate::commands::cluster::status::enum_text;
 use crate::error::CliError;
@@ -47,7 +48,11 @@ impl TryFrom<v1::TagDrift> for Drift {
     type Error = CliError;
     fn try_from(wire: v1::TagDrift) -> Result<Self, CliError> {
         let actual = value_opt(wire.actual).map_err(|error| bad_response(&error))?;
-        Ok(Self { outcome: enum_text::outcome(wire.outcome), actual, since: Timestamp::from_millis(wire.since_unix_ms) })
+        Ok(Self {
+            outcome: enum_text::outcome(wire.outcome),
+            actual,
+            since: Timestamp::from_millis(wire.since_unix_ms),
+        })
     }
 }
 
@@ -55,20 +60,32 @@ impl TryFrom<v1::TagHold> for Hold {
     type Error = CliError;
     fn try_from(wire: v1::TagHold) -> Result<Self, CliError> {
         let actual = value_opt(wire.actual).map_err(|error| bad_response(&error))?;
-        Ok(Self { reason: enum_text::hold_reason(wire.reason), actual, since: Timestamp::from_millis(wire.since_unix_ms) })
+        Ok(Self {
+            reason: enum_text::hold_reason(wire.reason),
+            actual,
+            since: Timestamp::from_millis(wire.since_unix_ms),
+        })
     }
 }
 
 impl Drift {
     #[must_use]
     pub(crate) fn json(&self) -> DriftJson {
-        DriftJson { outcome: self.outcome.clone(), actual: value::to_json(self.actual.as_ref()), since: value::time(self.since) }
+        DriftJson {
+            outcome: self.outcome.clone(),
+            actual: value::to_json(self.actual.as_ref()),
+            since: value::time(self.since),
+        }
     }
 }
 
 impl Hold {
     #[must_use]
     pub(crate) fn json(&self) -> HoldJson {
-        HoldJson { reason: self.reason.clone(), actual: value::to_json(self.actual.as_ref()), since: value::time(self.since) }
+        HoldJson {
+            reason: self.reason.clone(),
+            actual: value::to_json(self.actual.as_ref()),
+            since: value::time(self.since),
+        }
     }
 }

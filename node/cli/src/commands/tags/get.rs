@@ -11,24 +11,27 @@ use labkeeper_proto::v1::tag_service_client::TagServiceClient;
 use std::time::Duration;
 use tonic::Response;
 
-/// How long to wait for a measurement before also requesting it from the next node. Each request may read the devices, and most respond
-/// within a second.
+/// How long to wait for a measurement before also requesting it from the next node. Each request
+/// may read the devices, and most respond within a second.
 const MEASURE_HEDGE_DELAY: Duration = Duration::from_secs(1);
 /// The longest wait that a node accepts.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Show the latest values of tags
 ///
-/// With --json, a single tag prints one object. Several tags, or a glob such as 'cryo/*/temperature', print a list.
+/// With --json, a single tag prints one object. Several tags, or a glob such as
+/// 'cryo/*/temperature', print a list.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetArgs {
     /// Tags as segment/device/tag, or globs ('**' matches all tags)
     #[arg(default_value = "**")]
     tags: Vec<String>,
-    /// Confirm with the leader that the setpoints are current, instead of relying on the responding node's replica
+    /// Confirm with the leader that the setpoints are current, instead of relying on the responding
+    /// node's replica
     #[arg(long)]
     linearizable: bool,
-    /// Have the owners read the devices now, instead of showing the last poll. Waits through a takeover, up to --timeout
+    /// Have the owners read the devices now, instead of showing the last poll. Waits through a
+    /// takeover, up to --timeout
     #[arg(long, conflicts_with = "linearizable")]
     fresh: bool,
     #[command(flatten)]
@@ -48,29 +51,44 @@ pub(crate) async fn run(args: GetArgs) -> Result<(), CliError> {
     } else {
         fetch(&client, &args.tags, args.linearizable).await?
     };
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     match (output.json, readings.as_slice()) {
         (true, [one]) if is_one_tag(&args.tags) => output.json(&one.json(), JsonLayout::Document),
-        (true, several) => output.json(&several.iter().map(Reading::json).collect::<Vec<_>>(), JsonLayout::Document),
+        (true, several) => output.json(
+            &several.iter().map(Reading::json).collect::<Vec<_>>(),
+            JsonLayout::Document,
+        ),
         (false, several) => {
             let now = clock::now();
             let table: Vec<Vec<String>> = if output.is_interactive() {
                 Reading::terminal_table(&several.iter().collect::<Vec<_>>(), now)
             } else {
-                std::iter::once(Reading::header()).chain(several.iter().map(|reading| reading.row(now))).collect()
+                std::iter::once(Reading::header())
+                    .chain(several.iter().map(|reading| reading.row(now)))
+                    .collect()
             };
             output.table(&table)?;
-            quality_reasons(several).iter().try_for_each(|line| output.line(line))
+            quality_reasons(several)
+                .iter()
+                .try_for_each(|line| output.line(line))
         }
     }
 }
 
 /// Validates the globs before any request is sent.
 pub(crate) fn check_selectors(texts: &[String]) -> Result<(), CliError> {
-    texts.iter().try_for_each(|text| match Selector::parse(text) {
-        Ok(_) => Ok(()),
-        Err(reason) => Err(CliError::usage(ErrorCode::BadSelector, format!("{text:?}: {reason}"), ErrorCode::BadSelector.remedy())),
-    })
+    texts
+        .iter()
+        .try_for_each(|text| match Selector::parse(text) {
+            Ok(_) => Ok(()),
+            Err(reason) => Err(CliError::usage(
+                ErrorCode::BadSelector,
+                format!("{text:?}: {reason}"),
+                ErrorCode::BadSelector.remedy(),
+            )),
+        })
 }
 
 fn is_one_tag(texts: &[String]) -> bool {
@@ -82,32 +100,65 @@ async fn measure(client: &Client, tags: &[String]) -> Result<Vec<Reading>, CliEr
     let response = client
         .call(Retry::Idempotent, async |channel, time_left: Duration| {
             // The node gives up first, so that its error names the cause.
-            let wait = time_left.mul_f64(0.9).clamp(Duration::from_millis(1), WAIT_MAX);
+            let wait = time_left
+                .mul_f64(0.9)
+                .clamp(Duration::from_millis(1), WAIT_MAX);
             let wait_ms_max = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
-            let mut service = TagServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-            service.measure_tags(v1::MeasureTagsRequest { selectors: tags.to_vec(), wait_ms_max }).await.map(Response::into_inner)
+            let mut service =
+                TagServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service
+                .measure_tags(v1::MeasureTagsRequest {
+                    selectors: tags.to_vec(),
+                    wait_ms_max,
+                })
+                .await
+                .map(Response::into_inner)
         })
         .await?;
     if response.tags.is_empty() {
-        return Err(CliError::failed(ErrorCode::UnknownTag, format!("no tag matches {}", tags.join(" "))));
+        return Err(CliError::failed(
+            ErrorCode::UnknownTag,
+            format!("no tag matches {}", tags.join(" ")),
+        ));
     }
     response.tags.into_iter().map(Reading::try_from).collect()
 }
 
 /// Fetches all pages of the tags that match the globs.
-pub(crate) async fn fetch(client: &Client, tags: &[String], linearizable: bool) -> Result<Vec<Reading>, CliError> {
-    fetch_wire(client, tags, linearizable).await?.into_iter().map(Reading::try_from).collect()
+pub(crate) async fn fetch(
+    client: &Client,
+    tags: &[String],
+    linearizable: bool,
+) -> Result<Vec<Reading>, CliError> {
+    fetch_wire(client, tags, linearizable)
+        .await?
+        .into_iter()
+        .map(Reading::try_from)
+        .collect()
 }
 
 /// As [`fetch`], but returns the protobuf messages.
-pub(crate) async fn fetch_wire(client: &Client, tags: &[String], linearizable: bool) -> Result<Vec<v1::TagReading>, CliError> {
-    let mut request = v1::GetTagsRequest { selectors: tags.to_vec(), linearizable, page_size: PAGE_SIZE, ..Default::default() };
+pub(crate) async fn fetch_wire(
+    client: &Client,
+    tags: &[String],
+    linearizable: bool,
+) -> Result<Vec<v1::TagReading>, CliError> {
+    let mut request = v1::GetTagsRequest {
+        selectors: tags.to_vec(),
+        linearizable,
+        page_size: PAGE_SIZE,
+        ..Default::default()
+    };
     let mut readings = vec![];
     loop {
         let response = client
             .call(Retry::Idempotent, async |channel, _| {
-                let mut service = TagServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-                service.get_tags(request.clone()).await.map(Response::into_inner)
+                let mut service =
+                    TagServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+                service
+                    .get_tags(request.clone())
+                    .await
+                    .map(Response::into_inner)
             })
             .await?;
         readings.extend(response.tags);
@@ -117,7 +168,10 @@ pub(crate) async fn fetch_wire(client: &Client, tags: &[String], linearizable: b
         }
     }
     if readings.is_empty() {
-        return Err(CliError::failed(ErrorCode::UnknownTag, format!("no tag matches {}", tags.join(" "))));
+        return Err(CliError::failed(
+            ErrorCode::UnknownTag,
+            format!("no tag matches {}", tags.join(" ")),
+        ));
     }
     Ok(readings)
 }
@@ -130,8 +184,14 @@ mod tests {
     use labkeeper_api::error::ApiError;
 
     async fn fetch_setpoint_tag(fake: &FakeNode) -> Result<Vec<Reading>, CliError> {
-        let client = Client::with_endpoints(vec![fake.endpoint()], Duration::from_secs(5)).expect("an endpoint");
-        fetch(&client, &["cryo/chiller-1/temperature_setpoint".to_owned()], false).await
+        let client = Client::with_endpoints(vec![fake.endpoint()], Duration::from_secs(5))
+            .expect("an endpoint");
+        fetch(
+            &client,
+            &["cryo/chiller-1/temperature_setpoint".to_owned()],
+            false,
+        )
+        .await
     }
 
     #[tokio::test]
@@ -139,26 +199,50 @@ mod tests {
         let fake = FakeNode::start().await;
         fake.on_get_tags(|request| {
             assert_eq!(request.selectors, ["cryo/chiller-1/temperature_setpoint"]);
-            Ok(v1::GetTagsResponse { tags: vec![full_reading()], ..Default::default() })
+            Ok(v1::GetTagsResponse {
+                tags: vec![full_reading()],
+                ..Default::default()
+            })
         });
-        assert_eq!(fetch_setpoint_tag(&fake).await.expect("readings")[0].tag, "cryo/chiller-1/temperature_setpoint");
+        assert_eq!(
+            fetch_setpoint_tag(&fake).await.expect("readings")[0].tag,
+            "cryo/chiller-1/temperature_setpoint"
+        );
     }
 
     #[tokio::test]
     async fn unknown_tag_and_empty_result_are_errors() {
         let fake = FakeNode::start().await;
-        fake.on_get_tags(|_| Err(ApiError::new(ErrorCode::UnknownTag, "x is not a tag of this site").into()));
-        assert!(fetch_setpoint_tag(&fake).await.expect_err("an error").to_string().starts_with("LAB3001 unknown_tag: "));
+        fake.on_get_tags(|_| {
+            Err(ApiError::new(ErrorCode::UnknownTag, "x is not a tag of this site").into())
+        });
+        assert!(
+            fetch_setpoint_tag(&fake)
+                .await
+                .expect_err("an error")
+                .to_string()
+                .starts_with("LAB3001 unknown_tag: ")
+        );
         fake.on_get_tags(|_| Ok(v1::GetTagsResponse::default()));
-        let error = fetch_setpoint_tag(&fake).await.expect_err("an error").to_string();
-        assert!(error.contains("no tag matches cryo/chiller-1/temperature_setpoint"), "{error}");
+        let error = fetch_setpoint_tag(&fake)
+            .await
+            .expect_err("an error")
+            .to_string();
+        assert!(
+            error.contains("no tag matches cryo/chiller-1/temperature_setpoint"),
+            "{error}"
+        );
     }
 
     #[test]
     fn only_a_single_literal_tag_prints_as_one_object() {
         let args = |texts: &[&str]| texts.iter().map(|t| (*t).to_owned()).collect::<Vec<_>>();
         assert!(is_one_tag(&args(&["cryo/a/t"])));
-        assert!(!is_one_tag(&args(&["cryo/a/*"])) && !is_one_tag(&args(&["cryo/a"])) && !is_one_tag(&args(&["cryo/a/t", "cryo/a/u"])));
+        assert!(
+            !is_one_tag(&args(&["cryo/a/*"]))
+                && !is_one_tag(&args(&["cryo/a"]))
+                && !is_one_tag(&args(&["cryo/a/t", "cryo/a/u"]))
+        );
         assert!(check_selectors(&args(&["cryo//t"])).is_err());
     }
 }

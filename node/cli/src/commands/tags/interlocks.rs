@@ -1,4 +1,5 @@
-//! `labkeeper interlocks`: lists interlocks, resets a latched one, and defeats (bypasses) one for a limited time.
+//! `labkeeper interlocks`: lists interlocks, resets a latched one, and defeats (bypasses) one for a
+//! limited time.
 
 use crate::client::identity::new_id;
 use crate::client::{Channel, Client, ClientArgs, Retry, positive_duration};
@@ -117,13 +118,34 @@ impl From<v1::InterlockStatus> for InterlockJson {
 
 impl InterlockJson {
     fn describe(&self) -> String {
-        let defeat = self.defeat.as_ref().map(|defeat| format!(", defeated by {} until {}: {}", defeat.by, defeat.until, defeat.reason));
-        format!("{} is {}{}: {}", self.name, self.state, defeat.unwrap_or_default(), self.why)
+        let defeat = self.defeat.as_ref().map(|defeat| {
+            format!(
+                ", defeated by {} until {}: {}",
+                defeat.by, defeat.until, defeat.reason
+            )
+        });
+        format!(
+            "{} is {}{}: {}",
+            self.name,
+            self.state,
+            defeat.unwrap_or_default(),
+            self.why
+        )
     }
 
     fn cells(&self) -> Vec<String> {
-        let defeated = self.defeat.as_ref().map_or_else(|| "-".to_owned(), |defeat| format!("by {} until {}", defeat.by, defeat.until));
-        row([&self.name, &self.stage, &self.state, if self.blocks { "yes" } else { "no" }, &defeated, &self.why])
+        let defeated = self.defeat.as_ref().map_or_else(
+            || "-".to_owned(),
+            |defeat| format!("by {} until {}", defeat.by, defeat.until),
+        );
+        row([
+            &self.name,
+            &self.stage,
+            &self.state,
+            if self.blocks { "yes" } else { "no" },
+            &defeated,
+            &self.why,
+        ])
     }
 }
 
@@ -136,13 +158,23 @@ pub(crate) async fn run(args: InterlocksArgs) -> Result<(), CliError> {
         None => list(&args.list).await,
         Some(InterlocksCommand::Ls(args)) => list(&args).await,
         Some(InterlocksCommand::Reset(args)) => {
-            let request =
-                v1::ResetInterlockRequest { interlock: args.interlock, actor: args.client.actor(), reason: args.reason, id: new_id() };
-            run_operation(&args.client, async |mut service| service.reset_interlock(request.clone()).await).await
+            let request = v1::ResetInterlockRequest {
+                interlock: args.interlock,
+                actor: args.client.actor(),
+                reason: args.reason,
+                id: new_id(),
+            };
+            run_operation(&args.client, async |mut service| {
+                service.reset_interlock(request.clone()).await
+            })
+            .await
         }
         Some(InterlocksCommand::Defeat(args)) => {
             // Send an absolute time instead of a duration, so that a retry is the same request.
-            let until_unix_ms = crate::commands::cluster::site_time::after(&Client::new(&args.client)?, args.time).await.as_millis();
+            let until_unix_ms =
+                crate::commands::cluster::site_time::after(&Client::new(&args.client)?, args.time)
+                    .await
+                    .as_millis();
             let request = v1::DefeatInterlockRequest {
                 interlock: args.interlock,
                 until_unix_ms,
@@ -150,40 +182,83 @@ pub(crate) async fn run(args: InterlocksArgs) -> Result<(), CliError> {
                 reason: args.reason,
                 id: new_id(),
             };
-            run_operation(&args.client, async |mut service| service.defeat_interlock(request.clone()).await).await
+            run_operation(&args.client, async |mut service| {
+                service.defeat_interlock(request.clone()).await
+            })
+            .await
         }
         Some(InterlocksCommand::Restore(args)) => {
-            let request =
-                v1::RestoreInterlockRequest { interlock: args.interlock, actor: args.client.actor(), reason: args.reason, id: new_id() };
-            run_operation(&args.client, async |mut service| service.restore_interlock(request.clone()).await).await
+            let request = v1::RestoreInterlockRequest {
+                interlock: args.interlock,
+                actor: args.client.actor(),
+                reason: args.reason,
+                id: new_id(),
+            };
+            run_operation(&args.client, async |mut service| {
+                service.restore_interlock(request.clone()).await
+            })
+            .await
         }
     }
 }
 
 async fn list(args: &LsArgs) -> Result<(), CliError> {
-    let call = async |channel, _| service(channel).list_interlocks(v1::ListInterlocksRequest {}).await.map(Response::into_inner);
-    let response = Client::new(&args.client)?.call(Retry::Idempotent, call).await?;
+    let call = async |channel, _| {
+        service(channel)
+            .list_interlocks(v1::ListInterlocksRequest {})
+            .await
+            .map(Response::into_inner)
+    };
+    let response = Client::new(&args.client)?
+        .call(Retry::Idempotent, call)
+        .await?;
     let interlocks: Vec<InterlockJson> = response.interlocks.into_iter().map(Into::into).collect();
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        return output.json(&serde_json::json!({ "interlocks": interlocks }), JsonLayout::Document);
+        return output.json(
+            &serde_json::json!({ "interlocks": interlocks }),
+            JsonLayout::Document,
+        );
     }
     if interlocks.is_empty() {
         return output.line("the site has no interlocks");
     }
-    let header = row(["INTERLOCK", "STAGE", "STATE", "BLOCKS", "DEFEATED", "REASON"]);
-    output.table(&std::iter::once(header).chain(interlocks.iter().map(InterlockJson::cells)).collect::<Vec<_>>())
+    let header = row([
+        "INTERLOCK",
+        "STAGE",
+        "STATE",
+        "BLOCKS",
+        "DEFEATED",
+        "REASON",
+    ]);
+    output.table(
+        &std::iter::once(header)
+            .chain(interlocks.iter().map(InterlockJson::cells))
+            .collect::<Vec<_>>(),
+    )
 }
 
 async fn run_operation(
     args: &ClientArgs,
-    call: impl AsyncFn(InterlockServiceClient<Channel>) -> Result<Response<v1::InterlockResponse>, Status>,
+    call: impl AsyncFn(
+        InterlockServiceClient<Channel>,
+    ) -> Result<Response<v1::InterlockResponse>, Status>,
 ) -> Result<(), CliError> {
     let call = async |channel, _| call(service(channel)).await.map(Response::into_inner);
     let response = Client::new(args)?.call(Retry::Idempotent, call).await?;
-    let interlock = InterlockJson::from(response.interlock.ok_or_else(|| bad_response(&"missing interlock"))?);
+    let interlock = InterlockJson::from(
+        response
+            .interlock
+            .ok_or_else(|| bad_response(&"missing interlock"))?,
+    );
     let output = Output { json: args.json };
-    if output.json { output.json(&interlock, JsonLayout::Document) } else { output.line(interlock.describe()) }
+    if output.json {
+        output.json(&interlock, JsonLayout::Document)
+    } else {
+        output.line(interlock.describe())
+    }
 }
 
 pub(crate) fn service(channel: Channel) -> InterlockServiceClient<Channel> {
@@ -206,7 +281,12 @@ mod tests {
             why: "x is 2".into(),
             since_unix_ms: 1_000,
             forced: vec!["cryo/magnet/current".into()],
-            defeat: Some(v1::InterlockDefeat { by: "ann".into(), reason: "test".into(), since_unix_ms: 2_000, until_unix_ms: 3_000 }),
+            defeat: Some(v1::InterlockDefeat {
+                by: "ann".into(),
+                reason: "test".into(),
+                since_unix_ms: 2_000,
+                until_unix_ms: 3_000,
+            }),
             ..v1::InterlockStatus::default()
         };
         let json = InterlockJson::from(status);
@@ -216,7 +296,13 @@ mod tests {
             "defeat": { "by": "ann", "reason": "test", "since": format_time(2_000), "until": format_time(3_000) }
         });
         assert_eq!(serde_json::to_value(&json).expect("JSON"), expected);
-        assert_eq!(json.describe(), format!("quench is tripped, defeated by ann until {}: test: x is 2", format_time(3_000)));
+        assert_eq!(
+            json.describe(),
+            format!(
+                "quench is tripped, defeated by ann until {}: test: x is 2",
+                format_time(3_000)
+            )
+        );
         let unknown = InterlockJson::from(v1::InterlockStatus::default());
         assert_eq!((unknown.since, unknown.defeat), (None, None));
     }

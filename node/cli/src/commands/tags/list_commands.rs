@@ -60,8 +60,14 @@ struct StepJson {
 /// Fails if no node responds.
 pub(crate) async fn run(args: CommandsArgs) -> Result<(), CliError> {
     let commands = fetch(&Client::new(&args.client)?, args.limit).await?;
-    let output = Output { json: args.client.json };
-    if output.json { output.json(&commands, JsonLayout::Document) } else { output.table(&rows(&commands)) }
+    let output = Output {
+        json: args.client.json,
+    };
+    if output.json {
+        output.json(&commands, JsonLayout::Document)
+    } else {
+        output.table(&rows(&commands))
+    }
 }
 
 /// Fetches the most recent commands, newest first.
@@ -72,26 +78,45 @@ pub(crate) async fn fetch(client: &Client, limit: u32) -> Result<Vec<CommandJson
     let request = v1::ListCommandsRequest { limit };
     let response = client
         .call(Retry::Idempotent, async |channel, _| {
-            let mut service = CommandServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-            service.list_commands(request).await.map(Response::into_inner)
+            let mut service =
+                CommandServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service
+                .list_commands(request)
+                .await
+                .map(Response::into_inner)
         })
         .await?;
-    response.commands.into_iter().map(CommandJson::try_from).collect()
+    response
+        .commands
+        .into_iter()
+        .map(CommandJson::try_from)
+        .collect()
 }
 
 /// Returns the commands as table rows, starting with the header.
 #[must_use]
 pub(crate) fn rows(commands: &[CommandJson]) -> Vec<Vec<String>> {
-    let header = row(["INDEX", "TIME", "TAG", "VALUE", "STATE", "BY", "REASON", "ERROR"]);
-    std::iter::once(header).chain(commands.iter().map(CommandJson::row)).collect()
+    let header = row([
+        "INDEX", "TIME", "TAG", "VALUE", "STATE", "BY", "REASON", "ERROR",
+    ]);
+    std::iter::once(header)
+        .chain(commands.iter().map(CommandJson::row))
+        .collect()
 }
 
 impl TryFrom<v1::Command> for CommandJson {
     type Error = CliError;
     fn try_from(wire: v1::Command) -> Result<Self, CliError> {
-        let state = |number| command_state("command.state", number).map(|state| state.as_str()).map_err(|error| bad_response(&error));
+        let state = |number| {
+            command_state("command.state", number)
+                .map(|state| state.as_str())
+                .map_err(|error| bad_response(&error))
+        };
         let step = |step: v1::CommandStep| {
-            Ok::<_, CliError>(StepJson { state: state(step.state)?, time: value::time(Timestamp(step.time_unix_ns)) })
+            Ok::<_, CliError>(StepJson {
+                state: state(step.state)?,
+                time: value::time(Timestamp(step.time_unix_ns)),
+            })
         };
         let steps = wire.steps.into_iter().map(step).collect::<Result<_, _>>()?;
         let value = value_opt(wire.value).map_err(|error| bad_response(&error))?;
@@ -119,8 +144,18 @@ impl TryFrom<v1::Command> for CommandJson {
 impl CommandJson {
     /// Describes the command and its state in one line.
     pub(crate) fn describe(&self) -> String {
-        let stopping = if self.state == "dispatched" && !self.stop_requested_by.is_empty() { ", asked to stop" } else { "" };
-        format!("{} = {}: {}{stopping} (id {})", self.tag, self.value_text(), self.state, self.id)
+        let stopping = if self.state == "dispatched" && !self.stop_requested_by.is_empty() {
+            ", asked to stop"
+        } else {
+            ""
+        };
+        format!(
+            "{} = {}: {}{stopping} (id {})",
+            self.tag,
+            self.value_text(),
+            self.state,
+            self.id
+        )
     }
 
     /// Returns the named arguments if there are any, and otherwise the value or its label.
@@ -129,9 +164,21 @@ impl CommandJson {
     }
 
     fn row(&self) -> Vec<String> {
-        let time = &value::time_for_display(self.steps.first().map_or("-", |step| step.time.as_str()));
-        let error = self.error.as_ref().map_or_else(String::new, |error| format!("{} {}", error.code, error.message));
-        row([&self.log_index.to_string(), time, &self.tag, &self.value_text(), self.state, &self.by, &self.reason, &error])
+        let time =
+            &value::time_for_display(self.steps.first().map_or("-", |step| step.time.as_str()));
+        let error = self.error.as_ref().map_or_else(String::new, |error| {
+            format!("{} {}", error.code, error.message)
+        });
+        row([
+            &self.log_index.to_string(),
+            time,
+            &self.tag,
+            &self.value_text(),
+            self.state,
+            &self.by,
+            &self.reason,
+            &error,
+        ])
     }
 }
 
@@ -148,11 +195,18 @@ mod tests {
             value: Some((&Value::Bool(true)).into()),
             revision: 1,
             state: v1::CommandState::Failed.into(),
-            error: Some(v1::Error { code: "LAB3011".into(), message: "m".into(), remedy: "r".into() }),
+            error: Some(v1::Error {
+                code: "LAB3011".into(),
+                message: "m".into(),
+                remedy: "r".into(),
+            }),
             log_index: 9,
             actor: "ann".into(),
             reason: "why".into(),
-            steps: vec![v1::CommandStep { state: v1::CommandState::Committed.into(), time_unix_ns: 1_772_366_400_000_000_000 }],
+            steps: vec![v1::CommandStep {
+                state: v1::CommandState::Committed.into(),
+                time_unix_ns: 1_772_366_400_000_000_000,
+            }],
             owner: "lab-a".into(),
             ..v1::Command::default()
         };
@@ -165,6 +219,18 @@ mod tests {
                 r#""steps":[{"state":"committed","time":"2026-03-01T12:00:00Z"}]}"#
             )
         );
-        assert_eq!(json.row(), ["9", "2026-03-01T12:00:00Z", "cryo/a/t", "true", "failed", "ann", "why", "LAB3011 m"]);
+        assert_eq!(
+            json.row(),
+            [
+                "9",
+                "2026-03-01T12:00:00Z",
+                "cryo/a/t",
+                "true",
+                "failed",
+                "ann",
+                "why",
+                "LAB3011 m"
+            ]
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! `labkeeper outage`: lists the ramps, restores and programs that wait after an outage, and resumes or ends them.
+//! `labkeeper outage`: lists the ramps, restores and programs that wait after an outage, and
+//! resumes or ends them.
 
 use crate::client::identity::new_id;
 use crate::client::{Channel, Client, ClientArgs, Retry};
@@ -56,11 +57,20 @@ fn service(channel: Channel) -> OutageServiceClient<Channel> {
 }
 
 async fn list(args: &ClientArgs) -> Result<(), CliError> {
-    let call = async |channel, _| service(channel).list_suspended_work(v1::ListSuspendedWorkRequest {}).await.map(Response::into_inner);
-    let v1::ListSuspendedWorkResponse { work, total } = Client::new(args)?.call(Retry::Idempotent, call).await?;
+    let call = async |channel, _| {
+        service(channel)
+            .list_suspended_work(v1::ListSuspendedWorkRequest {})
+            .await
+            .map(Response::into_inner)
+    };
+    let v1::ListSuspendedWorkResponse { work, total } =
+        Client::new(args)?.call(Retry::Idempotent, call).await?;
     let output = Output { json: args.json };
     if output.json {
-        return output.json(&json!({ "work": work.iter().map(to_json).collect::<Vec<_>>(), "total": total }), JsonLayout::Document);
+        return output.json(
+            &json!({ "work": work.iter().map(to_json).collect::<Vec<_>>(), "total": total }),
+            JsonLayout::Document,
+        );
     }
     if work.is_empty() {
         return output.line("no work is waiting after an outage");
@@ -68,10 +78,21 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
     for item in &work {
         output.line(&item.name)?;
         output.line(format!("  {}", item.description))?;
-        output.line(format!("  interrupted at {}", value::time_for_display(&since(item))))?;
+        output.line(format!(
+            "  interrupted at {}",
+            value::time_for_display(&since(item))
+        ))?;
         output.line(format!("  {}: {}", item.state, item.cause))?;
-        output.line(format!("  {} now", value::count(item.difference_count as usize, "difference")))?;
-        for v1::WorkDifference { tag, expected, actual } in &item.differences {
+        output.line(format!(
+            "  {} now",
+            value::count(item.difference_count as usize, "difference")
+        ))?;
+        for v1::WorkDifference {
+            tag,
+            expected,
+            actual,
+        } in &item.differences
+        {
             output.line(format!("    {tag} is {actual}, and should be {expected}"))?;
         }
         output.line("")?;
@@ -86,7 +107,9 @@ fn since(item: &v1::SuspendedWork) -> String {
 
 /// Returns an item as JSON. Its keys are stable.
 fn to_json(item: &v1::SuspendedWork) -> serde_json::Value {
-    let differences = item.differences.iter().map(|found| json!({ "tag": found.tag, "expected": found.expected, "actual": found.actual }));
+    let differences = item.differences.iter().map(
+        |found| json!({ "tag": found.tag, "expected": found.expected, "actual": found.actual }),
+    );
     json!({
         "name": item.name,
         "description": item.description,
@@ -99,16 +122,35 @@ fn to_json(item: &v1::SuspendedWork) -> serde_json::Value {
 }
 
 async fn resolve(args: ResolveArgs, resume: bool) -> Result<(), CliError> {
-    let request = v1::ResolveWorkRequest { name: args.name, id: new_id(), actor: args.client.actor(), reason: args.reason };
+    let request = v1::ResolveWorkRequest {
+        name: args.name,
+        id: new_id(),
+        actor: args.client.actor(),
+        reason: args.reason,
+    };
     let call = async |channel, _| {
         let mut service = service(channel);
-        let response = if resume { service.resume_work(request.clone()).await } else { service.end_work(request.clone()).await };
+        let response = if resume {
+            service.resume_work(request.clone()).await
+        } else {
+            service.end_work(request.clone()).await
+        };
         response.map(Response::into_inner)
     };
-    Client::new(&args.client)?.call(Retry::Idempotent, call).await?;
-    let (output, state) = (Output { json: args.client.json }, if resume { "resumed" } else { "ending" });
+    Client::new(&args.client)?
+        .call(Retry::Idempotent, call)
+        .await?;
+    let (output, state) = (
+        Output {
+            json: args.client.json,
+        },
+        if resume { "resumed" } else { "ending" },
+    );
     if output.json {
-        return output.json(&json!({ "name": request.name, "state": state }), JsonLayout::Document);
+        return output.json(
+            &json!({ "name": request.name, "state": state }),
+            JsonLayout::Document,
+        );
     }
     output.line(format!("{} is {state}", request.name))
 }

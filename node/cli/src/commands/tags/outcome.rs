@@ -1,6 +1,8 @@
-//! Sends a device command until it reaches the requested wait level, and prints the outcome as one line or as JSON.
+//! Sends a device command until it reaches the requested wait level, and prints the outcome as one
+//! line or as JSON.
 //!
-//! The command gets its id before the first attempt. It is therefore idempotent, and can be resent to any node.
+//! The command gets its id before the first attempt. It is therefore idempotent, and can be resent
+//! to any node.
 //!
 //! ```text
 //! send --no response--> resend (same id) --committed, dispatched ...--> resend to poll the state --wait level reached--> exit 0
@@ -27,12 +29,15 @@ use tonic::Status;
 
 /// The longest wait that a node allows in one request. A longer wait takes several requests.
 const WAIT_MAX: Duration = Duration::from_secs(60);
-/// The part of an attempt's timeout that is reserved for the response to arrive. A lab network needs milliseconds.
+/// The part of an attempt's timeout that is reserved for the response to arrive. A lab network
+/// needs milliseconds.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(200);
-/// The pause before polling again for a command that has not reached the wait level. A node responds at once if it expects no further
-/// progress. Without the pause, the client would poll in a tight loop until its timeout; with it, at most ten times a second.
+/// The pause before polling again for a command that has not reached the wait level. A node
+/// responds at once if it expects no further progress. Without the pause, the client would poll in
+/// a tight loop until its timeout; with it, at most ten times a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long to wait for the cluster status after a failed command. It is enough to skip two frozen nodes, and delays the error little.
+/// How long to wait for the cluster status after a failed command. It is enough to skip two frozen
+/// nodes, and delays the error little.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The levels of `--wait`.
@@ -84,26 +89,50 @@ pub(crate) struct CommandOutcome {
 
 impl std::fmt::Display for CommandOutcome {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let OutcomeJson { tag, value, label, revision, state, log_index, id, .. } = &self.json;
+        let OutcomeJson {
+            tag,
+            value,
+            label,
+            revision,
+            state,
+            log_index,
+            id,
+            ..
+        } = &self.json;
         let value = value::label_or(label, value);
-        write!(f, "{tag} = {value}: {} (revision {revision}, log index {log_index}, id {id})", state.unwrap_or("not sent"))?;
-        self.json.result.as_ref().map_or(Ok(()), |result| write!(f, "\nresult: {result}"))
+        write!(
+            f,
+            "{tag} = {value}: {} (revision {revision}, log index {log_index}, id {id})",
+            state.unwrap_or("not sent")
+        )?;
+        self.json
+            .result
+            .as_ref()
+            .map_or(Ok(()), |result| write!(f, "\nresult: {result}"))
     }
 }
 
 impl CommandOutcome {
-    /// Completes the error of a command that no leader committed in time. It names a lost quorum. If the outcome is unknown, it also
-    /// explains how to retry with `--id`.
+    /// Completes the error of a command that no leader committed in time. It names a lost quorum.
+    /// If the outcome is unknown, it also explains how to retry with `--id`.
     pub(crate) async fn with_retry_advice(mut self, client: &Client) -> Self {
-        let [timed_out, no_leader] = [ErrorCode::CommitTimedOut, ErrorCode::NoLeader].map(|code| code.to_string());
-        if let Some(error) = self.wait_error.as_mut().filter(|error| error.code == timed_out || error.code == no_leader) {
+        let [timed_out, no_leader] =
+            [ErrorCode::CommitTimedOut, ErrorCode::NoLeader].map(|code| code.to_string());
+        if let Some(error) = self
+            .wait_error
+            .as_mut()
+            .filter(|error| error.code == timed_out || error.code == no_leader)
+        {
             if let Ok(Ok(cluster)) = timeout(DIAGNOSIS_TIMEOUT, status::fetch(client)).await
                 && let Some(quorum_loss) = status::lost_quorum(&cluster)
             {
                 error.message = format!("{}; {quorum_loss}", error.message);
             }
             if error.code == timed_out {
-                error.remedy = format!("To retry safely, repeat the command with `--id {}`: it is executed at most once.", self.json.id);
+                error.remedy = format!(
+                    "To retry safely, repeat the command with `--id {}`: it is executed at most once.",
+                    self.json.id
+                );
             }
             self.json.error = Some(error.clone().into());
         }
@@ -120,7 +149,8 @@ impl CommandOutcome {
         } else if self.wait_error.is_none() {
             output.line(self.to_string())?;
         }
-        self.wait_error.map_or(Ok(()), |error| Err(CliError::from_wire(&error)))
+        self.wait_error
+            .map_or(Ok(()), |error| Err(CliError::from_wire(&error)))
     }
 }
 
@@ -132,8 +162,8 @@ pub(crate) struct RequestedCommand {
     pub(crate) value: Option<v1::Value>,
 }
 
-/// Sends the command until it reaches the wait level, ends, or times out. `request` receives a connection and the number of milliseconds
-/// that the node may wait.
+/// Sends the command until it reaches the wait level, ends, or times out. `request` receives a
+/// connection and the number of milliseconds that the node may wait.
 ///
 /// # Errors
 /// Fails if a response is malformed.
@@ -148,7 +178,9 @@ pub(crate) async fn send(
     loop {
         let response = client
             .call_until(deadline, Retry::Idempotent, async |channel, time_left| {
-                let wait = time_left.saturating_sub(RESPONSE_MARGIN).clamp(Duration::from_millis(1), WAIT_MAX);
+                let wait = time_left
+                    .saturating_sub(RESPONSE_MARGIN)
+                    .clamp(Duration::from_millis(1), WAIT_MAX);
                 request(channel, u32::try_from(wait.as_millis()).unwrap_or(u32::MAX)).await
             })
             .await;
@@ -156,7 +188,10 @@ pub(crate) async fn send(
             Ok(command) => command.ok_or_else(|| bad_response(&"missing command"))?,
             Err(failure) => return Ok(outcome_from_failure(requested, &failure)),
         };
-        if command.state() == v1::CommandState::Dispatched && command.action_timeout_ms > 0 && level != WaitLevel::Committed {
+        if command.state() == v1::CommandState::Dispatched
+            && command.action_timeout_ms > 0
+            && level != WaitLevel::Committed
+        {
             if !std::mem::replace(&mut is_long_action_running, true) {
                 deadline += Duration::from_millis(command.action_timeout_ms);
                 note(format!(
@@ -170,8 +205,12 @@ pub(crate) async fn send(
             }
         }
         let outcome = outcome_from_command(command, level)?;
-        // The command is still in progress: the wait of this one request ended before the overall deadline.
-        let is_in_progress = outcome.wait_error.as_ref().is_some_and(|error| error.code == ErrorCode::WaitTimedOut.to_string());
+        // The command is still in progress: the wait of this one request ended before the overall
+        // deadline.
+        let is_in_progress = outcome
+            .wait_error
+            .as_ref()
+            .is_some_and(|error| error.code == ErrorCode::WaitTimedOut.to_string());
         if !is_in_progress || Instant::now() + POLL_INTERVAL + RESPONSE_MARGIN >= deadline {
             return Ok(outcome);
         }
@@ -180,16 +219,32 @@ pub(crate) async fn send(
 }
 
 /// Builds the outcome from the command that a node returned.
-fn outcome_from_command(command: v1::Command, level: WaitLevel) -> Result<CommandOutcome, CliError> {
-    let state = command_state("command.state", command.state).map_err(|error| bad_response(&error))?;
+fn outcome_from_command(
+    command: v1::Command,
+    level: WaitLevel,
+) -> Result<CommandOutcome, CliError> {
+    let state =
+        command_state("command.state", command.state).map_err(|error| bad_response(&error))?;
     let value = value_opt(command.value).map_err(|error| bad_response(&error))?;
-    // A command that was later superseded or failed has still been committed. Its steps record that.
-    let steps = command.steps.iter().filter_map(|step| command_state("command.steps", step.state).ok());
-    let is_reached = steps.chain([state]).any(|state| !is_failure(state) && level.is_reached_by(state));
+    // A command that was later superseded or failed has still been committed. Its steps record
+    // that.
+    let steps = command
+        .steps
+        .iter()
+        .filter_map(|step| command_state("command.steps", step.state).ok());
+    let is_reached = steps
+        .chain([state])
+        .any(|state| !is_failure(state) && level.is_reached_by(state));
     let error = match command.error {
         None if is_reached => None,
-        None if is_failure(state) => Some(wire_error(ErrorCode::OutcomeUnknown, format!("the command ended as {state}"))),
-        None => Some(wire_error(ErrorCode::WaitTimedOut, format!("command {} is {state}", command.id))),
+        None if is_failure(state) => Some(wire_error(
+            ErrorCode::OutcomeUnknown,
+            format!("the command ended as {state}"),
+        )),
+        None => Some(wire_error(
+            ErrorCode::WaitTimedOut,
+            format!("command {} is {state}", command.id),
+        )),
         some => some,
     };
     let json = OutcomeJson {
@@ -203,10 +258,14 @@ fn outcome_from_command(command: v1::Command, level: WaitLevel) -> Result<Comman
         log_index: command.log_index,
         result: serde_json::from_str(&command.result_json).ok(),
     };
-    Ok(CommandOutcome { json, wait_error: error.filter(|_| !is_reached) })
+    Ok(CommandOutcome {
+        json,
+        wait_error: error.filter(|_| !is_reached),
+    })
 }
 
-/// Builds the outcome when no node returned the command: the request was rejected, was never sent, or has an unknown outcome.
+/// Builds the outcome when no node returned the command: the request was rejected, was never sent,
+/// or has an unknown outcome.
 fn outcome_from_failure(requested: &RequestedCommand, failure: &Failure) -> CommandOutcome {
     let state = match failure.kind {
         FailureKind::Final => Some(CommandState::Rejected.as_str()),
@@ -216,7 +275,10 @@ fn outcome_from_failure(requested: &RequestedCommand, failure: &Failure) -> Comm
     let value = value_opt(requested.value.clone()).unwrap_or_default();
     let error = match failure.kind {
         FailureKind::InDoubt => {
-            let message = format!("{}; it is unknown whether command {} was accepted", failure.error.message, requested.id);
+            let message = format!(
+                "{}; it is unknown whether command {} was accepted",
+                failure.error.message, requested.id
+            );
             wire_error(ErrorCode::CommitTimedOut, message)
         }
         _ => failure.error.clone(),
@@ -232,7 +294,10 @@ fn outcome_from_failure(requested: &RequestedCommand, failure: &Failure) -> Comm
         log_index: 0,
         result: None,
     };
-    CommandOutcome { json, wait_error: Some(error) }
+    CommandOutcome {
+        json,
+        wait_error: Some(error),
+    }
 }
 
 /// Checks whether `state` is terminal and unsuccessful.
@@ -241,5 +306,9 @@ const fn is_failure(state: CommandState) -> bool {
 }
 
 fn wire_error(code: ErrorCode, message: String) -> v1::Error {
-    v1::Error { code: code.to_string(), message, remedy: code.remedy().to_owned() }
+    v1::Error {
+        code: code.to_string(),
+        message,
+        remedy: code.remedy().to_owned(),
+    }
 }

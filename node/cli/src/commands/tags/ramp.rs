@@ -1,4 +1,5 @@
-//! `labkeeper ramp`: pauses, resumes and stops setpoint ramps. Also formats a ramp as text and as JSON for other commands.
+//! `labkeeper ramp`: pauses, resumes and stops setpoint ramps. Also formats a ramp as text and as
+//! JSON for other commands.
 
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs};
@@ -18,7 +19,8 @@ pub(crate) enum RampCommand {
     Hold(SteerArgs),
     /// Resume the ramp from the device's current reading
     Resume(SteerArgs),
-    /// Stop the ramp and make its current value the setpoint; does not require control of the device
+    /// Stop the ramp and make its current value the setpoint; does not require control of the
+    /// device
     Stop(SteerArgs),
 }
 
@@ -91,14 +93,22 @@ impl Ramp {
         }
     }
 
-    /// Describes the state, such as "ramping, 12 s to go" or "held at 20.5 by ann". Returns an empty string once the target is reached.
+    /// Describes the state, such as "ramping, 12 s to go" or "held at 20.5 by ann". Returns an
+    /// empty string once the target is reached.
     pub(crate) fn describe(&self) -> String {
-        let at = self.at.as_ref().map_or(String::new(), |at| format!(" at {}", value::to_text(Some(at))));
-        let by = self.by.as_ref().map_or(String::new(), |by| format!(" by {by}"));
+        let at = self.at.as_ref().map_or(String::new(), |at| {
+            format!(" at {}", value::to_text(Some(at)))
+        });
+        let by = self
+            .by
+            .as_ref()
+            .map_or(String::new(), |by| format!(" by {by}"));
         match (self.state, self.time_to_target_s) {
             (v1::RampState::Done, _) => String::new(),
             (v1::RampState::Ramping, Some(left)) => format!("ramping, {left:.0} s to go"),
-            (v1::RampState::Held | v1::RampState::Stopped | v1::RampState::Stopping, _) => format!("{}{at}{by}", state_keyword(self.state)),
+            (v1::RampState::Held | v1::RampState::Stopped | v1::RampState::Stopping, _) => {
+                format!("{}{at}{by}", state_keyword(self.state))
+            }
             (state, _) => state_keyword(state).to_owned(),
         }
     }
@@ -118,7 +128,8 @@ const fn state_keyword(state: v1::RampState) -> &'static str {
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if the tag has no active ramp, another user has control of the device (only for `resume`), or no node responds.
+/// Fails if the tag has no active ramp, another user has control of the device (only for `resume`),
+/// or no node responds.
 pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
     let (how, args) = match command {
         RampCommand::Hold(args) => (v1::RampSteer::Hold, args),
@@ -126,13 +137,31 @@ pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
         RampCommand::Stop(args) => (v1::RampSteer::Stop, args),
     };
     let (tag, actor, reason) = (args.tag, args.client.actor(), args.reason);
-    let request = v1::SteerRampRequest { tag, how: how.into(), actor, reason, wait_ms_max: 0, id: new_id() };
-    let command =
-        super::stop::steer(&Client::new(&args.client)?, &request).await?.command.ok_or_else(|| bad_response(&"missing command"))?;
+    let request = v1::SteerRampRequest {
+        tag,
+        how: how.into(),
+        actor,
+        reason,
+        wait_ms_max: 0,
+        id: new_id(),
+    };
+    let command = super::stop::steer(&Client::new(&args.client)?, &request)
+        .await?
+        .command
+        .ok_or_else(|| bad_response(&"missing command"))?;
     let ramp = Ramp::try_from(command.ramp.ok_or_else(|| bad_response(&"missing ramp"))?)?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        return output.json(&RampResultJson { tag: command.tag, command: command.id, ramp: ramp.json() }, JsonLayout::Document);
+        return output.json(
+            &RampResultJson {
+                tag: command.tag,
+                command: command.id,
+                ramp: ramp.json(),
+            },
+            JsonLayout::Document,
+        );
     }
     let target = value::to_text(ramp.target.as_ref());
     output.line(format!("{} to {target}: {}", command.tag, ramp.describe()))
@@ -159,11 +188,20 @@ mod tests {
     #[test]
     fn ramp_description_follows_its_state() {
         let cases = [
-            (ramp(v1::RampState::Ramping, None, Some(12.0)), "ramping, 12 s to go"),
+            (
+                ramp(v1::RampState::Ramping, None, Some(12.0)),
+                "ramping, 12 s to go",
+            ),
             (ramp(v1::RampState::Ramping, None, None), "ramping"),
-            (ramp(v1::RampState::Held, Some(20.5), None), "held at 20.5 by ann"),
+            (
+                ramp(v1::RampState::Held, Some(20.5), None),
+                "held at 20.5 by ann",
+            ),
             (ramp(v1::RampState::Stopping, None, None), "stopping by ann"),
-            (ramp(v1::RampState::Stopped, Some(21.0), None), "stopped at 21 by ann"),
+            (
+                ramp(v1::RampState::Stopped, Some(21.0), None),
+                "stopped at 21 by ann",
+            ),
             (ramp(v1::RampState::Done, None, None), ""),
         ];
         for (ramp, expected) in cases {
@@ -173,7 +211,11 @@ mod tests {
 
     #[test]
     fn ramp_json_keys_are_stable() {
-        let json = serde_json::to_string(&ramp(v1::RampState::Held, Some(20.5), None).json()).expect("JSON");
-        assert_eq!(json, r#"{"state":"held","target":22.0,"rate_per_s":0.5,"at":20.5,"time_to_target_s":null,"by":"ann"}"#);
+        let json = serde_json::to_string(&ramp(v1::RampState::Held, Some(20.5), None).json())
+            .expect("JSON");
+        assert_eq!(
+            json,
+            r#"{"state":"held","target":22.0,"rate_per_s":0.5,"at":20.5,"time_to_target_s":null,"by":"ann"}"#
+        );
     }
 }

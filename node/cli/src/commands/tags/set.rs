@@ -1,4 +1,5 @@
-//! `labkeeper set`: sets a tag's setpoint, and waits until the command reaches the requested wait level.
+//! `labkeeper set`: sets a tag's setpoint, and waits until the command reaches the requested wait
+//! level.
 //!
 //! [`super::outcome`] sends the command and prints its outcome.
 
@@ -17,9 +18,10 @@ use std::io::IsTerminal as _;
 
 /// Set a tag's setpoint
 ///
-/// VALUE is parsed as true or false, an integer or a real number. A boolean tag also accepts on, off, 1 and 0. Anything else is taken as a
-/// label or text. Exits with status 0 only if the --wait level was reached. On a terminal without --wait, it is enough that the device has
-/// accepted the value, or that its ramp is moving, as long as the device still responds.
+/// VALUE is parsed as true or false, an integer or a real number. A boolean tag also accepts on,
+/// off, 1 and 0. Anything else is taken as a label or text. Exits with status 0 only if the --wait
+/// level was reached. On a terminal without --wait, it is enough that the device has accepted the
+/// value, or that its ramp is moving, as long as the device still responds.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetArgs {
     /// Tag as segment/device/tag
@@ -45,7 +47,8 @@ pub(crate) struct SetArgs {
     /// Fail unless the current setpoint has this revision (0 means no setpoint)
     #[arg(long, value_name = "N")]
     expect_revision: Option<u64>,
-    /// Ramp to the value at this rate, in the tag's units per second; never faster than the tag's configured rate
+    /// Ramp to the value at this rate, in the tag's units per second; never faster than the tag's
+    /// configured rate
     #[arg(long, value_name = "RATE")]
     ramp: Option<f64>,
     #[command(flatten)]
@@ -60,16 +63,25 @@ pub(crate) struct SetArgs {
 /// Fails if the command is rejected, does not reach the wait level in time, or no node responds.
 pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
-    let waits_for_device = args.is_wait_default && output.is_interactive() && std::io::stdin().is_terminal();
-    let level = if waits_for_device { WaitLevel::Verified } else { args.wait.into() };
+    let output = Output {
+        json: args.client.json,
+    };
+    let waits_for_device =
+        args.is_wait_default && output.is_interactive() && std::io::stdin().is_terminal();
+    let level = if waits_for_device {
+        WaitLevel::Verified
+    } else {
+        args.wait.into()
+    };
     let value = typed_value::parse(&client, &args.tag, args.value, args.text).await;
     let request = v1::SetSetpointRequest {
         id: args.id.unwrap_or_else(new_id),
         tag: args.tag,
         value: Some((&value).into()),
         expected_revision: args.expect_revision,
-        deadline_unix_ms: crate::commands::cluster::site_time::after(&client, client.timeout()).await.as_millis(),
+        deadline_unix_ms: crate::commands::cluster::site_time::after(&client, client.timeout())
+            .await
+            .as_millis(),
         wait: v1::WaitLevel::from(level).into(),
         wait_ms_max: 0,
         actor: args.client.actor(),
@@ -77,42 +89,92 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
         ramp_per_s: args.ramp,
         unit: String::new(),
     };
-    let target = SelectTarget { id: &request.id, tag: &request.tag, value: request.value.clone(), actor: &request.actor };
+    let target = SelectTarget {
+        id: &request.id,
+        tag: &request.tag,
+        value: request.value.clone(),
+        actor: &request.actor,
+    };
     if !args.selection.select_and_confirm(&client, target).await? {
         return Ok(());
     }
-    let mut outcome = send(&client, &request, level).await?.with_retry_advice(&client).await;
+    let mut outcome = send(&client, &request, level)
+        .await?
+        .with_retry_advice(&client)
+        .await;
     if waits_for_device && is_under_way(&client, &request.tag, &outcome).await {
-        note(format!("the device has not reached the value yet; follow it with `labkeeper watch {}`", request.tag));
+        note(format!(
+            "the device has not reached the value yet; follow it with `labkeeper watch {}`",
+            request.tag
+        ));
         outcome.wait_error = None;
     }
     outcome.print(output)
 }
 
-/// Checks whether the wait ended only because the tag is ramping, or because its readback is still following a confirmed write.
-/// A device that has stopped responding is not under way.
+/// Checks whether the wait ended only because the tag is ramping, or because its readback is still
+/// following a confirmed write. A device that has stopped responding is not under way.
 async fn is_under_way(client: &Client, tag: &str, outcome: &CommandOutcome) -> bool {
-    if outcome.wait_error.as_ref().is_none_or(|error| error.code != ErrorCode::WaitTimedOut.to_string()) {
+    if outcome
+        .wait_error
+        .as_ref()
+        .is_none_or(|error| error.code != ErrorCode::WaitTimedOut.to_string())
+    {
         return false;
     }
-    let Some((device, _)) = tag.rsplit_once('/') else { return false };
-    let readings = fetch_wire(client, &[format!("{device}/*")], false).await.unwrap_or_default();
-    let Some(own) = readings.iter().find(|reading| reading.tag == tag) else { return false };
-    let is_good = |reading: &v1::TagReading| reading.sample.as_ref().is_some_and(|sample| sample.quality() == v1::Quality::Good);
-    let responds = if own.access() == v1::Access::Write { readings.iter().any(is_good) } else { is_good(own) };
-    let is_moving = |ramp: &v1::Ramp| ramp.state() == v1::RampState::Ramping && ramp.time_to_target_s.is_some_and(|left| left > 0.0);
-    responds && (outcome.json.state == Some(CommandState::Written.as_str()) || own.ramp.as_ref().is_some_and(is_moving))
+    let Some((device, _)) = tag.rsplit_once('/') else {
+        return false;
+    };
+    let readings = fetch_wire(client, &[format!("{device}/*")], false)
+        .await
+        .unwrap_or_default();
+    let Some(own) = readings.iter().find(|reading| reading.tag == tag) else {
+        return false;
+    };
+    let is_good = |reading: &v1::TagReading| {
+        reading
+            .sample
+            .as_ref()
+            .is_some_and(|sample| sample.quality() == v1::Quality::Good)
+    };
+    let responds = if own.access() == v1::Access::Write {
+        readings.iter().any(is_good)
+    } else {
+        is_good(own)
+    };
+    let is_moving = |ramp: &v1::Ramp| {
+        ramp.state() == v1::RampState::Ramping
+            && ramp.time_to_target_s.is_some_and(|left| left > 0.0)
+    };
+    responds
+        && (outcome.json.state == Some(CommandState::Written.as_str())
+            || own.ramp.as_ref().is_some_and(is_moving))
 }
 
 /// Sends a setpoint command and waits until it reaches `level`.
 ///
 /// # Errors
 /// Fails if a response is malformed.
-pub(crate) async fn send(client: &Client, request: &v1::SetSetpointRequest, level: WaitLevel) -> Result<CommandOutcome, CliError> {
-    let requested = RequestedCommand { id: request.id.clone(), tag: request.tag.clone(), value: request.value.clone() };
+pub(crate) async fn send(
+    client: &Client,
+    request: &v1::SetSetpointRequest,
+    level: WaitLevel,
+) -> Result<CommandOutcome, CliError> {
+    let requested = RequestedCommand {
+        id: request.id.clone(),
+        tag: request.tag.clone(),
+        value: request.value.clone(),
+    };
     let call = async |channel, wait_ms_max| {
-        let attempt = v1::SetSetpointRequest { wait_ms_max, ..request.clone() };
-        Ok(CommandServiceClient::new(channel).set_setpoint(attempt).await?.into_inner().command)
+        let attempt = v1::SetSetpointRequest {
+            wait_ms_max,
+            ..request.clone()
+        };
+        Ok(CommandServiceClient::new(channel)
+            .set_setpoint(attempt)
+            .await?
+            .into_inner()
+            .command)
     };
     outcome::send(client, &requested, level, call).await
 }

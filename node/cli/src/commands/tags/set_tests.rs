@@ -22,10 +22,22 @@ fn request() -> v1::SetSetpointRequest {
 fn command(state: CommandState) -> v1::Command {
     let v1::SetSetpointRequest { id, tag, value, .. } = request();
     let state = v1::CommandState::from(state).into();
-    v1::Command { id, tag, value, state, revision: 3, log_index: 17, ..v1::Command::default() }
+    v1::Command {
+        id,
+        tag,
+        value,
+        state,
+        revision: 3,
+        log_index: 17,
+        ..v1::Command::default()
+    }
 }
 
-async fn send_setpoint(endpoints: Vec<String>, timeout: Duration, level: WaitLevel) -> CommandOutcome {
+async fn send_setpoint(
+    endpoints: Vec<String>,
+    timeout: Duration,
+    level: WaitLevel,
+) -> CommandOutcome {
     let mut client = Client::with_endpoints(endpoints, timeout).expect("endpoints");
     // Disable hedged requests: these tests count requests, and a busy host may respond slowly.
     client.hedge_delay = timeout;
@@ -35,7 +47,11 @@ async fn send_setpoint(endpoints: Vec<String>, timeout: Duration, level: WaitLev
 #[tokio::test]
 async fn outcome_json_keys_are_stable() {
     let fake = FakeNode::start().await;
-    fake.on_set_setpoint(|_| Ok(v1::SetSetpointResponse { command: Some(command(CommandState::Committed)) }));
+    fake.on_set_setpoint(|_| {
+        Ok(v1::SetSetpointResponse {
+            command: Some(command(CommandState::Committed)),
+        })
+    });
     let outcome = send_setpoint(vec![fake.endpoint()], TIMEOUT, WaitLevel::Committed).await;
     assert_eq!(outcome.wait_error, None);
     assert_eq!(
@@ -61,45 +77,111 @@ async fn command_is_retried_with_the_same_id_until_the_wait_level() {
     });
     fake.on_set_setpoint(move |request| {
         ids_at_healthy.lock().insert(request.id);
-        let state = if attempts.fetch_add(1, Ordering::Relaxed) == 0 { CommandState::Dispatched } else { CommandState::Verified };
-        Ok(v1::SetSetpointResponse { command: Some(command(state)) })
+        let state = if attempts.fetch_add(1, Ordering::Relaxed) == 0 {
+            CommandState::Dispatched
+        } else {
+            CommandState::Verified
+        };
+        Ok(v1::SetSetpointResponse {
+            command: Some(command(state)),
+        })
     });
-    let outcome = send_setpoint(vec![failing.endpoint(), fake.endpoint()], TIMEOUT, WaitLevel::Verified).await;
-    assert_eq!((outcome.wait_error, outcome.json.state), (None, Some("verified")));
-    assert_eq!((failing.requests(), fake.requests(), ids.lock().len()), (1, 2, 1), "every attempt uses the same id");
+    let outcome = send_setpoint(
+        vec![failing.endpoint(), fake.endpoint()],
+        TIMEOUT,
+        WaitLevel::Verified,
+    )
+    .await;
+    assert_eq!(
+        (outcome.wait_error, outcome.json.state),
+        (None, Some("verified"))
+    );
+    assert_eq!(
+        (failing.requests(), fake.requests(), ids.lock().len()),
+        (1, 2, 1),
+        "every attempt uses the same id"
+    );
 }
 
 #[tokio::test]
 async fn rejection_code_appears_in_json_and_in_the_error() {
     let fake = FakeNode::start().await;
-    let error = v1::Error { code: "LAB3004".into(), message: "NaN".into(), remedy: "Give a finite number.".into() };
+    let error = v1::Error {
+        code: "LAB3004".into(),
+        message: "NaN".into(),
+        remedy: "Give a finite number.".into(),
+    };
     fake.on_set_setpoint(move |_| {
-        Ok(v1::SetSetpointResponse { command: Some(v1::Command { error: Some(error.clone()), ..command(CommandState::Rejected) }) })
+        Ok(v1::SetSetpointResponse {
+            command: Some(v1::Command {
+                error: Some(error.clone()),
+                ..command(CommandState::Rejected)
+            }),
+        })
     });
     let outcome = send_setpoint(vec![fake.endpoint()], TIMEOUT, WaitLevel::Committed).await;
     assert_eq!(outcome.wait_error.expect("a wait error").code, "LAB3004");
-    assert_eq!((outcome.json.state, outcome.json.error.expect("an error").code.as_str()), (Some("rejected"), "LAB3004"));
+    assert_eq!(
+        (
+            outcome.json.state,
+            outcome.json.error.expect("an error").code.as_str()
+        ),
+        (Some("rejected"), "LAB3004")
+    );
 }
 
 #[tokio::test]
 async fn wait_timeout_is_an_error_and_reports_the_last_state() {
     let fake = FakeNode::start().await;
-    fake.on_set_setpoint(|_| Ok(v1::SetSetpointResponse { command: Some(command(CommandState::Committed)) }));
-    let outcome = send_setpoint(vec![fake.endpoint()], Duration::from_millis(700), WaitLevel::Written).await;
+    fake.on_set_setpoint(|_| {
+        Ok(v1::SetSetpointResponse {
+            command: Some(command(CommandState::Committed)),
+        })
+    });
+    let outcome = send_setpoint(
+        vec![fake.endpoint()],
+        Duration::from_millis(700),
+        WaitLevel::Written,
+    )
+    .await;
     assert_eq!(outcome.json.state, Some("committed"));
     assert_eq!(outcome.wait_error.expect("a wait error").code, "LAB3018");
-    assert!(fake.requests() <= 6, "polling is rate-limited even if the node responds at once: {}", fake.requests());
+    assert!(
+        fake.requests() <= 6,
+        "polling is rate-limited even if the node responds at once: {}",
+        fake.requests()
+    );
 }
 
 #[tokio::test]
 async fn superseded_command_still_counts_as_committed() {
     let fake = FakeNode::start().await;
-    let error = v1::Error { code: "LAB3010".into(), ..v1::Error::default() };
-    let steps = vec![v1::CommandStep { state: v1::CommandState::Committed.into(), time_unix_ns: 1 }];
-    let superseded = v1::Command { error: Some(error), steps, ..command(CommandState::Superseded) };
-    fake.on_set_setpoint(move |_| Ok(v1::SetSetpointResponse { command: Some(superseded.clone()) }));
+    let error = v1::Error {
+        code: "LAB3010".into(),
+        ..v1::Error::default()
+    };
+    let steps = vec![v1::CommandStep {
+        state: v1::CommandState::Committed.into(),
+        time_unix_ns: 1,
+    }];
+    let superseded = v1::Command {
+        error: Some(error),
+        steps,
+        ..command(CommandState::Superseded)
+    };
+    fake.on_set_setpoint(move |_| {
+        Ok(v1::SetSetpointResponse {
+            command: Some(superseded.clone()),
+        })
+    });
     let outcome = send_setpoint(vec![fake.endpoint()], TIMEOUT, WaitLevel::Committed).await;
-    assert_eq!((outcome.wait_error, outcome.json.error.map(|error| error.code)), (None, Some("LAB3010".into())));
+    assert_eq!(
+        (
+            outcome.wait_error,
+            outcome.json.error.map(|error| error.code)
+        ),
+        (None, Some("LAB3010".into()))
+    );
     let outcome = send_setpoint(vec![fake.endpoint()], TIMEOUT, WaitLevel::Written).await;
     assert_eq!(outcome.wait_error.expect("a wait error").code, "LAB3010");
 }
@@ -107,37 +189,86 @@ async fn superseded_command_still_counts_as_committed() {
 #[tokio::test]
 async fn unsent_command_has_no_state_and_timed_out_one_is_unknown() {
     let outcome = send_setpoint(vec![unused_endpoint().await], TIMEOUT, WaitLevel::Committed).await;
-    assert_eq!((outcome.json.state, outcome.wait_error.expect("a wait error").code.as_str()), (None, "LAB4009"));
+    assert_eq!(
+        (
+            outcome.json.state,
+            outcome.wait_error.expect("a wait error").code.as_str()
+        ),
+        (None, "LAB4009")
+    );
     let frozen = FakeNode::start().await;
     frozen.freeze();
-    let outcome = send_setpoint(vec![frozen.endpoint()], Duration::from_millis(300), WaitLevel::Committed).await;
-    assert_eq!((outcome.json.state, outcome.wait_error.expect("a wait error").code.as_str()), (Some("unknown"), "LAB4008"));
+    let outcome = send_setpoint(
+        vec![frozen.endpoint()],
+        Duration::from_millis(300),
+        WaitLevel::Committed,
+    )
+    .await;
+    assert_eq!(
+        (
+            outcome.json.state,
+            outcome.wait_error.expect("a wait error").code.as_str()
+        ),
+        (Some("unknown"), "LAB4008")
+    );
 }
 
 #[tokio::test]
 async fn only_a_commit_timeout_advises_a_retry_with_the_same_id() {
-    for (code, is_advised) in [(ErrorCode::CommitTimedOut, true), (ErrorCode::OutOfLimits, false)] {
+    for (code, is_advised) in [
+        (ErrorCode::CommitTimedOut, true),
+        (ErrorCode::OutOfLimits, false),
+    ] {
         let fake = FakeNode::start().await;
         fake.on_set_setpoint(move |_| Err(ApiError::new(code, "x").into()));
         // A commit timeout is retried until the client's own timeout.
-        let timeout = if is_advised { Duration::from_secs(1) } else { TIMEOUT };
+        let timeout = if is_advised {
+            Duration::from_secs(1)
+        } else {
+            TIMEOUT
+        };
         let client = Client::with_endpoints(vec![fake.endpoint()], timeout).expect("an endpoint");
-        let outcome = send(&client, &request(), WaitLevel::Committed).await.expect("an outcome").with_retry_advice(&client).await;
+        let outcome = send(&client, &request(), WaitLevel::Committed)
+            .await
+            .expect("an outcome")
+            .with_retry_advice(&client)
+            .await;
         let error = outcome.wait_error.expect("a wait error");
-        assert_eq!(error.remedy.contains("`--id 018f3e1c-7a2b-7c3d-8e4f-0123456789ab`"), is_advised, "{error:?}");
-        assert_eq!(outcome.json.error, Some(crate::error::ErrorJson::from(error)));
+        assert_eq!(
+            error
+                .remedy
+                .contains("`--id 018f3e1c-7a2b-7c3d-8e4f-0123456789ab`"),
+            is_advised,
+            "{error:?}"
+        );
+        assert_eq!(
+            outcome.json.error,
+            Some(crate::error::ErrorJson::from(error))
+        );
     }
 }
 
 #[tokio::test]
 async fn malformed_request_is_reported_as_rejected() {
     let fake = FakeNode::start().await;
-    fake.on_set_setpoint(|_| Err(ApiError::new(ErrorCode::BadCommandId, "id: \"x\" is not a UUID").into()));
+    fake.on_set_setpoint(|_| {
+        Err(ApiError::new(ErrorCode::BadCommandId, "id: \"x\" is not a UUID").into())
+    });
     let outcome = send_setpoint(vec![fake.endpoint()], TIMEOUT, WaitLevel::Committed).await;
-    assert_eq!((outcome.json.state, outcome.wait_error.expect("a wait error").code.as_str()), (Some("rejected"), "LAB3013"));
+    assert_eq!(
+        (
+            outcome.json.state,
+            outcome.wait_error.expect("a wait error").code.as_str()
+        ),
+        (Some("rejected"), "LAB3013")
+    );
 }
 
 #[test]
 fn default_actor_has_a_user_and_a_host() {
-    assert!(whoami().split('@').all(|part| !part.is_empty()), "{}", whoami());
+    assert!(
+        whoami().split('@').all(|part| !part.is_empty()),
+        "{}",
+        whoami()
+    );
 }

@@ -1,4 +1,5 @@
-//! Parses a value that a user typed for a tag. `on`, `off`, `1` and `0` mean true and false only if the tag is a boolean.
+//! Parses a value that a user typed for a tag. `on`, `off`, `1` and `0` mean true and false only if
+//! the tag is a boolean.
 
 use super::get::fetch_wire;
 use crate::client::Client;
@@ -13,7 +14,9 @@ pub(super) async fn parse(client: &Client, tag: &str, text: String, is_text: boo
         return Value::Text(text);
     }
     if let Some(state) = switch_state(&text)
-        && reading(client, tag).await.is_some_and(|tag| tag.r#type == "bool")
+        && reading(client, tag)
+            .await
+            .is_some_and(|tag| tag.r#type == "bool")
     {
         return Value::Bool(state);
     }
@@ -21,14 +24,27 @@ pub(super) async fn parse(client: &Client, tag: &str, text: String, is_text: boo
 }
 
 /// Like [`parse`], for a value that may be omitted.
-pub(super) async fn parse_optional(client: &Client, tag: &str, text: Option<String>, is_text: bool) -> Option<Value> {
+pub(super) async fn parse_optional(
+    client: &Client,
+    tag: &str,
+    text: Option<String>,
+    is_text: bool,
+) -> Option<Value> {
     Some(parse(client, tag, text?, is_text).await)
 }
 
-/// Returns the tag's latest reading. A failure is ignored, because the command that follows reports it.
+/// Returns the tag's latest reading. A failure is ignored, because the command that follows reports
+/// it.
 pub(super) async fn reading(client: &Client, tag: &str) -> Option<v1::TagReading> {
     TagPath::parse(tag).ok()?;
-    timeout(client.timeout() / 4, fetch_wire(client, &[tag.to_owned()], false)).await.ok()?.ok()?.pop()
+    timeout(
+        client.timeout() / 4,
+        fetch_wire(client, &[tag.to_owned()], false),
+    )
+    .await
+    .ok()?
+    .ok()?
+    .pop()
 }
 
 pub(super) fn switch_state(text: &str) -> Option<bool> {

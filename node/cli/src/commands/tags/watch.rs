@@ -1,4 +1,5 @@
-//! `labkeeper watch`: shows live values until interrupted. After a reconnect, the stream starts with a full snapshot.
+//! `labkeeper watch`: shows live values until interrupted. After a reconnect, the stream starts
+//! with a full snapshot.
 
 use super::get::check_selectors;
 use crate::client::failure::Failure;
@@ -17,7 +18,8 @@ use tonic::{Response, Streaming};
 
 /// Show live values until interrupted
 ///
-/// On a terminal, shows a table that is updated in place. Otherwise, prints one line per change. With --json, prints one object per line.
+/// On a terminal, shows a table that is updated in place. Otherwise, prints one line per change.
+/// With --json, prints one object per line.
 #[derive(Debug, clap::Args)]
 pub(crate) struct WatchArgs {
     /// Globs over segment/device/tag, such as 'cryo/*/temperature'
@@ -36,13 +38,20 @@ pub(crate) struct WatchArgs {
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if a glob is invalid, if no node responds at the start, or if no node responds for 30 s after the stream breaks.
+/// Fails if a glob is invalid, if no node responds at the start, or if no node responds for 30 s
+/// after the stream breaks.
 pub(crate) async fn run(args: WatchArgs) -> Result<(), CliError> {
     check_selectors(&args.selectors)?;
     let client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     let mut view = WatchView::new(output);
-    let request = v1::WatchTagsRequest { selectors: args.selectors, rate_hz_max: args.rate, ..Default::default() };
+    let request = v1::WatchTagsRequest {
+        selectors: args.selectors,
+        rate_hz_max: args.rate,
+        ..Default::default()
+    };
     let mut stream = open(&client, &request).await?;
     let mut messages_left = args.count.unwrap_or(u64::MAX);
     while messages_left > 0 {
@@ -51,17 +60,26 @@ pub(crate) async fn run(args: WatchArgs) -> Result<(), CliError> {
                 view.update(message)?;
                 messages_left -= 1;
             }
-            ended => stream = reconnect("watch", ended, async || open(&client, &request).await).await?,
+            ended => {
+                stream = reconnect("watch", ended, async || open(&client, &request).await).await?
+            }
         }
     }
     Ok(())
 }
 
-async fn open(client: &Client, request: &v1::WatchTagsRequest) -> Result<Streaming<v1::WatchTagsResponse>, Failure> {
+async fn open(
+    client: &Client,
+    request: &v1::WatchTagsRequest,
+) -> Result<Streaming<v1::WatchTagsResponse>, Failure> {
     client
         .call(Retry::Idempotent, async |channel, _| {
-            let mut service = TagServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-            service.watch_tags(request.clone()).await.map(Response::into_inner)
+            let mut service =
+                TagServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service
+                .watch_tags(request.clone())
+                .await
+                .map(Response::into_inner)
         })
         .await
 }
@@ -76,20 +94,31 @@ struct WatchView {
 
 impl WatchView {
     fn new(output: Output) -> Self {
-        Self { output, is_interactive: output.is_interactive(), readings: BTreeMap::new(), skipped: 0 }
+        Self {
+            output,
+            is_interactive: output.is_interactive(),
+            readings: BTreeMap::new(),
+            skipped: 0,
+        }
     }
 
     /// Applies a message and shows the changes.
     fn update(&mut self, message: v1::WatchTagsResponse) -> Result<(), CliError> {
         self.skipped = message.skipped;
         for changed in self.merge(message)? {
-            let Some(reading) = self.readings.get(&changed).filter(|_| !self.is_interactive) else { continue };
+            let Some(reading) = self.readings.get(&changed).filter(|_| !self.is_interactive) else {
+                continue;
+            };
             match self.output.json {
                 true => self.output.json(&reading.json(), JsonLayout::Line)?,
                 false => self.output.line(reading.line())?,
             }
         }
-        if self.is_interactive { screen::draw(self.output, &self.lines()) } else { Ok(()) }
+        if self.is_interactive {
+            screen::draw(self.output, &self.lines())
+        } else {
+            Ok(())
+        }
     }
 
     /// Merges a message into the readings. Returns the names of the changed tags, in message order.
@@ -100,7 +129,8 @@ impl WatchView {
         }
         for wire in message.readings {
             let reading = Reading::try_from(wire)?;
-            // After a reconnect, all readings arrive again. Only those that differ count as changes.
+            // After a reconnect, all readings arrive again. Only those that differ count as
+            // changes.
             if self.readings.get(&reading.tag) != Some(&reading) {
                 changed.push(reading.tag.clone());
                 self.readings.insert(reading.tag.clone(), reading);
@@ -110,7 +140,10 @@ impl WatchView {
             let Some(reading) = self.readings.get_mut(&sample.tag) else {
                 return Err(CliError::failed(
                     ErrorCode::Internal,
-                    format!("the node sent a sample of {} before its first reading", sample.tag),
+                    format!(
+                        "the node sent a sample of {} before its first reading",
+                        sample.tag
+                    ),
                 ));
             };
             // The first samples of a stream may repeat those in its snapshot.
@@ -122,8 +155,15 @@ impl WatchView {
     }
 
     fn lines(&self) -> Vec<String> {
-        let mut lines = columns(&Reading::terminal_table(&self.readings.values().collect::<Vec<_>>(), clock::now()));
-        lines.push(format!("{} tags, {} samples skipped; press Ctrl-C to exit", self.readings.len(), self.skipped));
+        let mut lines = columns(&Reading::terminal_table(
+            &self.readings.values().collect::<Vec<_>>(),
+            clock::now(),
+        ));
+        lines.push(format!(
+            "{} tags, {} samples skipped; press Ctrl-C to exit",
+            self.readings.len(),
+            self.skipped
+        ));
         lines
     }
 }
@@ -137,25 +177,62 @@ mod tests {
     use std::time::Duration;
 
     fn sample(value: f64) -> v1::WatchTagsResponse {
-        let sample = v1::Sample { time_unix_ns: 5, value: Some((&Value::F64(value)).into()), quality: v1::Quality::Good.into() };
-        let samples = vec![v1::TagSample { tag: full_reading().tag, sample: Some(sample) }];
-        v1::WatchTagsResponse { samples, ..v1::WatchTagsResponse::default() }
+        let sample = v1::Sample {
+            time_unix_ns: 5,
+            value: Some((&Value::F64(value)).into()),
+            quality: v1::Quality::Good.into(),
+        };
+        let samples = vec![v1::TagSample {
+            tag: full_reading().tag,
+            sample: Some(sample),
+        }];
+        v1::WatchTagsResponse {
+            samples,
+            ..v1::WatchTagsResponse::default()
+        }
     }
 
     fn snapshot() -> v1::WatchTagsResponse {
-        v1::WatchTagsResponse { readings: vec![full_reading()], ..v1::WatchTagsResponse::default() }
+        v1::WatchTagsResponse {
+            readings: vec![full_reading()],
+            ..v1::WatchTagsResponse::default()
+        }
     }
 
     #[test]
     fn samples_update_readings_and_only_changes_are_shown() {
         let mut view = WatchView::new(Output { json: true });
-        assert_eq!(view.merge(snapshot()).expect("a merge"), [full_reading().tag]);
-        assert_eq!(view.merge(snapshot()).expect("a merge"), [""; 0], "the same snapshot after a reconnect");
-        assert_eq!(view.merge(sample(13.0)).expect("a merge"), [full_reading().tag]);
-        assert_eq!(view.merge(sample(13.0)).expect("a merge"), [""; 0], "the same sample again");
+        assert_eq!(
+            view.merge(snapshot()).expect("a merge"),
+            [full_reading().tag]
+        );
+        assert_eq!(
+            view.merge(snapshot()).expect("a merge"),
+            [""; 0],
+            "the same snapshot after a reconnect"
+        );
+        assert_eq!(
+            view.merge(sample(13.0)).expect("a merge"),
+            [full_reading().tag]
+        );
+        assert_eq!(
+            view.merge(sample(13.0)).expect("a merge"),
+            [""; 0],
+            "the same sample again"
+        );
         let json = serde_json::to_value(view.readings[&full_reading().tag].json()).expect("JSON");
-        assert_eq!((json["value"].as_f64(), json["owner"].as_str(), json["unit"].as_str()), (Some(13.0), Some("lab-a"), Some("degC")));
-        let removed = v1::WatchTagsResponse { removed: vec![full_reading().tag], ..v1::WatchTagsResponse::default() };
+        assert_eq!(
+            (
+                json["value"].as_f64(),
+                json["owner"].as_str(),
+                json["unit"].as_str()
+            ),
+            (Some(13.0), Some("lab-a"), Some("degC"))
+        );
+        let removed = v1::WatchTagsResponse {
+            removed: vec![full_reading().tag],
+            ..v1::WatchTagsResponse::default()
+        };
         assert_eq!(view.merge(removed).expect("a merge"), [""; 0]);
         assert!(view.readings.is_empty());
     }
@@ -177,6 +254,9 @@ mod tests {
             },
         };
         run(args).await.expect("three messages from two nodes");
-        assert!(first.requests() > 0 && second.requests() > 0, "the first node serves only one stream, so the client moves to the second");
+        assert!(
+            first.requests() > 0 && second.requests() > 0,
+            "the first node serves only one stream, so the client moves to the second"
+        );
     }
 }

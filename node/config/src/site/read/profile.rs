@@ -1,7 +1,8 @@
-//! Expands `[profiles.NAME]`, the settings that devices of one model share. A profile is merged into each device before the device is
-//! parsed.
+//! Expands `[profiles.NAME]`, the settings that devices of one model share. A profile is merged
+//! into each device before the device is parsed.
 //!
-//! Merged keys keep their source positions, so an error in a profile is reported at the profile's line. Later stages never see profiles.
+//! Merged keys keep their source positions, so an error in a profile is reported at the profile's
+//! line. Later stages never see profiles.
 
 use crate::Finding;
 use crate::source::{Table, TomlSource};
@@ -24,24 +25,37 @@ struct ProfileUse {
     tag_count: usize,
 }
 
-/// Merges profiles into the devices that use them. A device whose profile is missing is removed, because it would only cause follow-on
-/// errors.
+/// Merges profiles into the devices that use them. A device whose profile is missing is removed,
+/// because it would only cause follow-on errors.
 ///
-/// Returns `false`, and records an error, if the profiles would add too many tags. The tags are counted first, because a small file can
-/// describe more tags than fit into memory.
+/// Returns `false`, and records an error, if the profiles would add too many tags. The tags are
+/// counted first, because a small file can describe more tags than fit into memory.
 pub(crate) fn expand(source: &mut TomlSource<'_>) -> bool {
     let uses = profile_uses(source);
     let tag_count: usize = uses.iter().map(|usage| usage.tag_count).sum();
     if tag_count > TAGS_MAX {
-        let invalid = InvalidValue::new(format!("{tag_count} tags from profiles are more than {TAGS_MAX}"), "split the site");
+        let invalid = InvalidValue::new(
+            format!("{tag_count} tags from profiles are more than {TAGS_MAX}"),
+            "split the site",
+        );
         source.add_at_path(Severity::Error, &["devices".to_owned()], invalid);
         return false;
     }
     let root = source.entries_mut();
     let mut profiles = table_mut(root, "profiles").cloned().unwrap_or_default();
-    let Some(devices) = table_mut(root, "devices") else { return true };
-    for ProfileUse { device, profile, without, .. } in uses {
-        let Some(mut profile) = profile.and_then(|name| table_mut(&mut profiles, name.as_str()).cloned()) else {
+    let Some(devices) = table_mut(root, "devices") else {
+        return true;
+    };
+    for ProfileUse {
+        device,
+        profile,
+        without,
+        ..
+    } in uses
+    {
+        let Some(mut profile) =
+            profile.and_then(|name| table_mut(&mut profiles, name.as_str()).cloned())
+        else {
             devices.remove(device.as_str());
             continue;
         };
@@ -51,7 +65,8 @@ pub(crate) fn expand(source: &mut TomlSource<'_>) -> bool {
             }
         }
         if let Some(device) = table_mut(devices, &device) {
-            // A device has one fencing mechanism, so its own `fence` replaces the profile's instead of being merged with it.
+            // A device has one fencing mechanism, so its own `fence` replaces the profile's instead
+            // of being merged with it.
             if device.contains_key("fence") {
                 profile.remove("fence");
             }
@@ -65,26 +80,54 @@ pub(crate) fn expand(source: &mut TomlSource<'_>) -> bool {
 fn profile_uses(source: &TomlSource<'_>) -> Vec<ProfileUse> {
     let root = source.root();
     let profiles: BTreeMap<Name, Table<'_>> = root.tables("profiles").into_iter().collect();
-    let devices = root.peek("devices").map(|devices| devices.peek_all()).unwrap_or_default();
-    let uses: Vec<ProfileUse> = devices.into_iter().filter_map(|(name, device)| profile_use(name, &device, &profiles)).collect();
-    let used: BTreeSet<&Name> = uses.iter().filter_map(|usage| usage.profile.as_ref()).collect();
+    let devices = root
+        .peek("devices")
+        .map(|devices| devices.peek_all())
+        .unwrap_or_default();
+    let uses: Vec<ProfileUse> = devices
+        .into_iter()
+        .filter_map(|(name, device)| profile_use(name, &device, &profiles))
+        .collect();
+    let used: BTreeSet<&Name> = uses
+        .iter()
+        .filter_map(|usage| usage.profile.as_ref())
+        .collect();
     for (name, profile) in &profiles {
         for key in DEVICE_ONLY_KEYS.into_iter().filter(|key| profile.has(key)) {
-            profile.error(key, InvalidValue::new("is not allowed in a profile", "write it under each device"));
+            profile.error(
+                key,
+                InvalidValue::new("is not allowed in a profile", "write it under each device"),
+            );
         }
         if !used.contains(name) {
-            let invalid =
-                InvalidValue::new("no device uses it, so it was not checked", format!("give a device profile = \"{name}\", or remove it"));
-            source.add_at_path(Severity::Warning, &["profiles".to_owned(), name.to_string()], invalid);
+            let invalid = InvalidValue::new(
+                "no device uses it, so it was not checked",
+                format!("give a device profile = \"{name}\", or remove it"),
+            );
+            source.add_at_path(
+                Severity::Warning,
+                &["profiles".to_owned(), name.to_string()],
+                invalid,
+            );
         }
     }
     uses
 }
 
-fn profile_use(name: &str, device: &Table<'_>, profiles: &BTreeMap<Name, Table<'_>>) -> Option<ProfileUse> {
+fn profile_use(
+    name: &str,
+    device: &Table<'_>,
+    profiles: &BTreeMap<Name, Table<'_>>,
+) -> Option<ProfileUse> {
     if !device.has("profile") {
         if device.has("without") {
-            device.error("without", InvalidValue::new("has no effect without a profile", "add a profile, or remove this key"));
+            device.error(
+                "without",
+                InvalidValue::new(
+                    "has no effect without a profile",
+                    "add a profile, or remove this key",
+                ),
+            );
         }
         return None;
     }
@@ -93,14 +136,33 @@ fn profile_use(name: &str, device: &Table<'_>, profiles: &BTreeMap<Name, Table<'
         let remedy = format!("define [profiles.{name}], or copy one from `labkeeper profile list` with `labkeeper profile add`");
         profiles.get_key_value(&name).ok_or_else(|| InvalidValue::new(format!("the file has no profile \"{name}\""), remedy))
     });
-    let without = device.get("without", values::list(values::name)).unwrap_or_default();
+    let without = device
+        .get("without", values::list(values::name))
+        .unwrap_or_default();
     if let Some((name, profile)) = profile {
-        for tag in without.iter().filter(|tag| !profile.peek("tags").is_some_and(|tags| tags.has(tag.as_str()))) {
-            device.error("without", InvalidValue::new(format!("{name} has no tag \"{tag}\""), "list only tags of the profile"));
+        for tag in without.iter().filter(|tag| {
+            !profile
+                .peek("tags")
+                .is_some_and(|tags| tags.has(tag.as_str()))
+        }) {
+            device.error(
+                "without",
+                InvalidValue::new(
+                    format!("{name} has no tag \"{tag}\""),
+                    "list only tags of the profile",
+                ),
+            );
         }
     }
-    let tag_count = profile.and_then(|(_, profile)| profile.peek("tags")).map_or(0, |tags| tags.key_count().saturating_sub(without.len()));
-    Some(ProfileUse { device: name.to_owned(), profile: profile.map(|(name, _)| name.clone()), without, tag_count })
+    let tag_count = profile
+        .and_then(|(_, profile)| profile.peek("tags"))
+        .map_or(0, |tags| tags.key_count().saturating_sub(without.len()));
+    Some(ProfileUse {
+        device: name.to_owned(),
+        profile: profile.map(|(name, _)| name.clone()),
+        without,
+        tag_count,
+    })
 }
 
 /// Merges tables key by key. For all other values, including lists, the device's value wins.
@@ -108,22 +170,34 @@ fn merge<'t>(device_table: &mut DeTable<'t>, profile_table: DeTable<'t>) {
     for (key, value) in profile_table {
         if !device_table.contains_key(&key) {
             device_table.insert(key, value);
-        } else if let (Some(device_table), DeValue::Table(profile_table)) = (table_mut(device_table, key.get_ref()), value.into_inner()) {
+        } else if let (Some(device_table), DeValue::Table(profile_table)) =
+            (table_mut(device_table, key.get_ref()), value.into_inner())
+        {
             merge(device_table, profile_table);
         }
     }
 }
 
 fn table_mut<'a, 't>(table: &'a mut DeTable<'t>, key: &str) -> Option<&'a mut DeTable<'t>> {
-    if let DeValue::Table(inner) = table.get_mut(key)?.get_mut() { Some(inner) } else { None }
+    if let DeValue::Table(inner) = table.get_mut(key)?.get_mut() {
+        Some(inner)
+    } else {
+        None
+    }
 }
 
-/// Removes duplicate findings that several devices inherit from one line of a profile. Only the first device's finding remains.
+/// Removes duplicate findings that several devices inherit from one line of a profile. Only the
+/// first device's finding remains.
 pub(crate) fn dedup_findings(mut findings: Vec<Finding>) -> Vec<Finding> {
     let mut seen = BTreeSet::new();
     findings.retain(|finding| {
-        let subkey = finding.key.strip_prefix("devices.").and_then(|rest| rest.split_once('.'));
-        subkey.is_none_or(|(_, subkey)| seen.insert((finding.line, subkey.to_owned(), finding.message.clone())))
+        let subkey = finding
+            .key
+            .strip_prefix("devices.")
+            .and_then(|rest| rest.split_once('.'));
+        subkey.is_none_or(|(_, subkey)| {
+            seen.insert((finding.line, subkey.to_owned(), finding.message.clone()))
+        })
     });
     findings
 }

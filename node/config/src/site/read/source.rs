@@ -17,16 +17,25 @@ pub(super) fn whole_register(text: &str) -> Result<Register, InvalidValue> {
 /// Returns the register that a number such as 40001 usually means.
 fn from_modicon(text: &str) -> Option<Register> {
     let (table, number) = parse_modicon(text)?;
-    Some(Register { table, address: number.checked_sub(1)?.try_into().ok()? })
+    Some(Register {
+        table,
+        address: number.checked_sub(1)?.try_into().ok()?,
+    })
 }
 
 /// Parses a register address with optional bits: `holding:12`, `holding:12.3`, `input:31.8-15`.
 pub(crate) fn parse_location(text: &str) -> Result<RegisterSource, InvalidValue> {
-    let Some((register, bit_range)) = text.split_once('.') else { return whole_register(text).map(RegisterSource::at) };
-    Ok(RegisterSource { bits: Some(bits(bit_range)?), ..RegisterSource::at(whole_register(register)?) })
+    let Some((register, bit_range)) = text.split_once('.') else {
+        return whole_register(text).map(RegisterSource::at);
+    };
+    Ok(RegisterSource {
+        bits: Some(bits(bit_range)?),
+        ..RegisterSource::at(whole_register(register)?)
+    })
 }
 
-/// Parses a bit such as `3` or a range such as `8-15`. The range may be in either order, because manuals use both.
+/// Parses a bit such as `3` or a range such as `8-15`. The range may be in either order, because
+/// manuals use both.
 pub(crate) fn bits(text: &str) -> Result<Bits, InvalidValue> {
     let bit = |digits: &str| digits.trim().parse::<u8>().ok().filter(|bit| *bit < 64);
     let (a, b) = text.split_once('-').unwrap_or((text, text));
@@ -37,14 +46,28 @@ pub(crate) fn bits(text: &str) -> Result<Bits, InvalidValue> {
         )
     };
     let (a, b) = bit(a).zip(bit(b)).ok_or_else(invalid)?;
-    Ok(Bits { first: a.min(b), count: a.abs_diff(b) + 1, of: ValueType::U16 })
+    Ok(Bits {
+        first: a.min(b),
+        count: a.abs_diff(b) + 1,
+        of: ValueType::U16,
+    })
 }
 
 /// Adds the device's base to a register address.
 pub(crate) fn add_base(register: Register, base: u16) -> Result<Register, InvalidValue> {
-    let out_of_range =
-        || InvalidValue::new(format!("{register} plus the base {base} exceeds 65535"), "correct the address or the device's base");
-    Ok(Register { address: register.address.checked_add(base).ok_or_else(out_of_range)?, ..register })
+    let out_of_range = || {
+        InvalidValue::new(
+            format!("{register} plus the base {base} exceeds 65535"),
+            "correct the address or the device's base",
+        )
+    };
+    Ok(Register {
+        address: register
+            .address
+            .checked_add(base)
+            .ok_or_else(out_of_range)?,
+        ..register
+    })
 }
 
 #[cfg(test)]

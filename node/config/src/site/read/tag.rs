@@ -1,5 +1,5 @@
-//! Reads one tag in `site.toml`, and applies the defaults that depend on its other keys. Constraints between tags are checked later, with
-//! the whole site.
+//! Reads one tag in `site.toml`, and applies the defaults that depend on its other keys.
+//! Constraints between tags are checked later, with the whole site.
 
 use super::table::read_keys;
 use crate::source::Table;
@@ -13,12 +13,23 @@ pub(super) fn read(table: Table<'_>, device: &Case) -> Option<TagSpec> {
     let mut case = Case {
         driver: Some(driver),
         has_exponent: table.has_table("scale") && device.driver.is_none_or(DriverKind::is_modbus),
-        has_default_type: (driver == DriverKind::Computed || table.has("expr")) && !table.has("type"),
+        has_default_type: (driver == DriverKind::Computed || table.has("expr"))
+            && !table.has("type"),
         ..device.clone()
     };
     let (settings, is_complete) = read_keys(&table, &TAG.keys, &mut case);
-    let mut tag = TAG.set(TagSpec { value_type: ValueType::F64, ..TagSpec::default() }, settings);
-    if let Some(verify) = tag.verify.as_mut().filter(|_| table.peek("verify").is_some_and(|verify| !verify.has("timeout"))) {
+    let mut tag = TAG.set(
+        TagSpec {
+            value_type: ValueType::F64,
+            ..TagSpec::default()
+        },
+        settings,
+    );
+    if let Some(verify) = tag.verify.as_mut().filter(|_| {
+        table
+            .peek("verify")
+            .is_some_and(|verify| !verify.has("timeout"))
+    }) {
         verify.timeout = TagSpec::default_verify_timeout(table.has("done"));
     }
     table.finish();
@@ -34,16 +45,29 @@ fn guess_driver(tag: &Table<'_>) -> DriverKind {
         (&["ask", "write"], DriverKind::Line),
         (&["topic", "publish"], DriverKind::Mqtt),
     ];
-    signs.into_iter().find(|(keys, _)| keys.iter().any(|key| tag.has(key))).map_or(DriverKind::ModbusTcp, |(_, driver)| driver)
+    signs
+        .into_iter()
+        .find(|(keys, _)| keys.iter().any(|key| tag.has(key)))
+        .map_or(DriverKind::ModbusTcp, |(_, driver)| driver)
 }
 
-/// Replaces labels with their codes in `safe` and in `equals` alarms, so that later stages never compare a number with a label.
+/// Replaces labels with their codes in `safe` and in `equals` alarms, so that later stages never
+/// compare a number with a label.
 fn resolve_labels(tag: &mut TagSpec) {
-    let alarms =
-        tag.alarms.iter_mut().filter_map(|alarm| if let AlarmKind::Equals { value } = &mut alarm.kind { Some(value) } else { None });
+    let alarms = tag.alarms.iter_mut().filter_map(|alarm| {
+        if let AlarmKind::Equals { value } = &mut alarm.kind {
+            Some(value)
+        } else {
+            None
+        }
+    });
     for value in alarms.chain(&mut tag.safe) {
         if let Value::Text(label) = value
-            && let Some(resolved) = tag.labels.code(label).map(Value::I64).or_else(|| tag.display.bool_of(label).map(Value::Bool))
+            && let Some(resolved) = tag
+                .labels
+                .code(label)
+                .map(Value::I64)
+                .or_else(|| tag.display.bool_of(label).map(Value::Bool))
         {
             *value = resolved;
         }

@@ -1,6 +1,8 @@
-//! Serializes a site configuration as `site.toml`, for `labkeeper site show`. The output can be edited and applied again.
+//! Serializes a site configuration as `site.toml`, for `labkeeper site show`. The output can be
+//! edited and applied again.
 //!
-//! Keys with default values are omitted. Parsing the output gives the same configuration, which a round-trip test verifies.
+//! Keys with default values are omitted. Parsing the output gives the same configuration, which a
+//! round-trip test verifies.
 
 pub(crate) mod table;
 
@@ -28,10 +30,22 @@ pub(crate) fn to_document(site: &SiteSpec) -> DocumentMut {
     document["interlocks"] = named_tables(&site.interlocks, plain(&keys::INTERLOCK));
     document["classes"] = named_tables(&site.classes, plain(&keys::CLASS));
     document["notify"] = named_tables(&site.routes, plain(&keys::ROUTE));
-    document["mail"] = site.mail.as_deref().map(plain(&keys::MAIL)).map_or(Item::None, Item::Table);
+    document["mail"] = site
+        .mail
+        .as_deref()
+        .map(plain(&keys::MAIL))
+        .map_or(Item::None, Item::Table);
     document["sinks"] = named_tables(&site.sinks, plain(&keys::SINK));
     document["publish"] = named_tables(&site.publish, |publish| {
-        write_keys(&keys::PUBLISH.keys, &keys::PUBLISH.get(publish), None, Case { is_epics: publish.epics.is_some(), ..Case::default() })
+        write_keys(
+            &keys::PUBLISH.keys,
+            &keys::PUBLISH.get(publish),
+            None,
+            Case {
+                is_epics: publish.epics.is_some(),
+                ..Case::default()
+            },
+        )
     });
     document
 }
@@ -42,16 +56,31 @@ fn plain<T>(section: &Section<T>) -> impl Fn(&T) -> Table {
 }
 
 /// Returns a table that only contains other tables. Its own header is not printed.
-fn named_tables<'a, T: 'a>(items: impl IntoIterator<Item = (&'a Name, &'a T)>, table: impl Fn(&T) -> Table) -> Item {
-    let mut tables: Table = items.into_iter().map(|(name, item)| (name.as_str(), Item::Table(table(item)))).collect();
+fn named_tables<'a, T: 'a>(
+    items: impl IntoIterator<Item = (&'a Name, &'a T)>,
+    table: impl Fn(&T) -> Table,
+) -> Item {
+    let mut tables: Table = items
+        .into_iter()
+        .map(|(name, item)| (name.as_str(), Item::Table(table(item))))
+        .collect();
     tables.set_implicit(true);
     Item::Table(tables)
 }
 
 fn device_table(device: &DeviceSpec) -> Table {
-    let mut defaults = DeviceSpec { fencing: default_fencing(device), line: device.driver.line_default().into(), ..DeviceSpec::default() };
+    let mut defaults = DeviceSpec {
+        fencing: default_fencing(device),
+        line: device.driver.line_default().into(),
+        ..DeviceSpec::default()
+    };
     defaults.server.certificate = Name::new(ServerOptions::CERTIFICATE_DEFAULT).ok();
-    let mut table = write_keys(&keys::DEVICE.keys, &keys::DEVICE.get(device), Some(&keys::DEVICE.get(&defaults)), Case::default());
+    let mut table = write_keys(
+        &keys::DEVICE.keys,
+        &keys::DEVICE.get(device),
+        Some(&keys::DEVICE.get(&defaults)),
+        Case::default(),
+    );
     if device.is_computed() && device.unit_id == defaults.unit_id {
         table.remove("unit_id");
     }
@@ -64,8 +93,19 @@ fn device_table(device: &DeviceSpec) -> Table {
 
 /// Serializes a tag as a table.
 pub(crate) fn tag_table(tag: &TagSpec) -> Table {
-    let has_exponent = tag.source.register().is_some_and(|source| source.exponent.is_some());
-    write_keys(&keys::TAG.keys, &keys::TAG.get(tag), None, Case { has_exponent, ..Case::default() })
+    let has_exponent = tag
+        .source
+        .register()
+        .is_some_and(|source| source.exponent.is_some());
+    write_keys(
+        &keys::TAG.keys,
+        &keys::TAG.get(tag),
+        None,
+        Case {
+            has_exponent,
+            ..Case::default()
+        },
+    )
 }
 
 /// Serializes one alarm as an inline table.

@@ -5,10 +5,14 @@ use labkeeper_model as model;
 use labkeeper_model::site::keys::{Case, Format, Key, Keys, Setting, Written};
 use toml_edit::{Array, InlineTable, Item, Table, Value};
 
-/// The tables whose keys are written in another order than they are read. Users keep the output under version control, so the order is
-/// stable. A key that is not listed follows the listed ones. `exponent` stands for a `scale` that is a table.
+/// The tables whose keys are written in another order than they are read. Users keep the output
+/// under version control, so the order is stable. A key that is not listed follows the listed ones.
+/// `exponent` stands for a `scale` that is a table.
 const ORDERS: [(&str, &str); 9] = [
-    ("SITE", "name failback timezone resume_within resume_unattended phone_writes"),
+    (
+        "SITE",
+        "name failback timezone resume_within resume_unattended phone_writes",
+    ),
     (
         "DEVICE",
         "segment description driver address unit_id poll timeout effect fence watchdog heartbeat alive on_lease_loss simulate quirk \
@@ -28,25 +32,52 @@ const ORDERS: [(&str, &str); 9] = [
          response_time priority",
     ),
     ("VERIFY", "readback tolerance relative timeout"),
-    ("MODBUS_OPTIONS", "registers_max bits_max gap write pause after_connect after_timeout loose"),
-    ("LINE_OPTIONS", "ends silence pause enquiry checksum identify errors lock settle start"),
+    (
+        "MODBUS_OPTIONS",
+        "registers_max bits_max gap write pause after_connect after_timeout loose",
+    ),
+    (
+        "LINE_OPTIONS",
+        "ends silence pause enquiry checksum identify errors lock settle start",
+    ),
     ("REPLY", "topic"),
     ("SINK", "postgres nats stream subject password"),
 ];
 
 /// Returns a table with one setting for each key. `defaults` replaces the declared defaults.
-pub(super) fn write_keys(keys: &Keys, settings: &[Setting], defaults: Option<&[Setting]>, mut case: Case) -> Table {
+pub(super) fn write_keys(
+    keys: &Keys,
+    settings: &[Setting],
+    defaults: Option<&[Setting]>,
+    mut case: Case,
+) -> Table {
     let mut items = vec![];
     collect(keys, settings, defaults, &mut case, &mut items);
-    let order = ORDERS.iter().find(|(name, _)| *name == keys.name).map_or("", |(_, order)| order);
+    let order = ORDERS
+        .iter()
+        .find(|(name, _)| *name == keys.name)
+        .map_or("", |(_, order)| order);
     items.sort_by_cached_key(|(name, item)| {
-        let name = if *name == "scale" && item.is_inline_table() { "exponent" } else { name };
-        order.split(' ').position(|listed| listed == name).unwrap_or(usize::MAX)
+        let name = if *name == "scale" && item.is_inline_table() {
+            "exponent"
+        } else {
+            name
+        };
+        order
+            .split(' ')
+            .position(|listed| listed == name)
+            .unwrap_or(usize::MAX)
     });
     items.into_iter().collect()
 }
 
-fn collect(keys: &Keys, settings: &[Setting], defaults: Option<&[Setting]>, case: &mut Case, items: &mut Vec<(&'static str, Item)>) {
+fn collect(
+    keys: &Keys,
+    settings: &[Setting],
+    defaults: Option<&[Setting]>,
+    case: &mut Case,
+    items: &mut Vec<(&'static str, Item)>,
+) {
     for (index, (key, setting)) in keys.list.iter().zip(settings).enumerate() {
         if !key.is_known(case) || key.is_refused {
             continue;
@@ -54,12 +85,24 @@ fn collect(keys: &Keys, settings: &[Setting], defaults: Option<&[Setting]>, case
         case.note(key, setting);
         let default = defaults.map_or(&key.default, |defaults| &defaults[index]);
         match (&key.format, setting) {
-            (Format::Group(inner), Setting::Table(settings)) => collect(inner, settings, default.as_table(), case, items),
+            (Format::Group(inner), Setting::Table(settings)) => {
+                collect(inner, settings, default.as_table(), case, items)
+            }
             _ if !is_written(key, setting, default) => {}
             (Format::Table(inner), Setting::Table(settings)) if key.has_header => {
-                items.push((key.name, Item::Table(write_keys(inner, settings, default.as_table(), case.clone()))));
+                items.push((
+                    key.name,
+                    Item::Table(write_keys(
+                        inner,
+                        settings,
+                        default.as_table(),
+                        case.clone(),
+                    )),
+                ));
             }
-            _ => items.extend(value(key, setting, case).map(|value| (key.name, Item::Value(value)))),
+            _ => {
+                items.extend(value(key, setting, case).map(|value| (key.name, Item::Value(value))))
+            }
         }
     }
 }
@@ -68,7 +111,9 @@ fn is_written(key: &Key, setting: &Setting, default: &Setting) -> bool {
     match (key.written, setting, default) {
         (Written::Always, ..) => true,
         (Written::UnlessZero, Setting::Number(number), _) => *number != 0.0,
-        (_, Setting::Number(number), Setting::Number(default)) => number.to_bits() != default.to_bits(),
+        (_, Setting::Number(number), Setting::Number(default)) => {
+            number.to_bits() != default.to_bits()
+        }
         (_, Setting::List(items), _) => !items.is_empty(),
         _ => setting != default,
     }
@@ -81,30 +126,49 @@ pub(crate) fn value(key: &Key, setting: &Setting, case: &Case) -> Option<Value> 
         Setting::Flag(flag) | Setting::Value(model::Value::Bool(flag)) => (*flag).into(),
         Setting::Integer(integer) | Setting::Value(model::Value::I64(integer)) => (*integer).into(),
         // Validation rejects a site configuration with a value above `i64::MAX`.
-        Setting::Value(model::Value::U64(integer)) => i64::try_from(*integer).unwrap_or(i64::MAX).into(),
+        Setting::Value(model::Value::U64(integer)) => {
+            i64::try_from(*integer).unwrap_or(i64::MAX).into()
+        }
         Setting::Number(number) | Setting::Value(model::Value::F64(number)) => (*number).into(),
         Setting::Text(end) if matches!(key.name, "ends" | "send" | "receive") => escaped(end),
-        Setting::Text(text) | Setting::Word(text) | Setting::Value(model::Value::Text(text)) => text.into(),
+        Setting::Text(text) | Setting::Word(text) | Setting::Value(model::Value::Text(text)) => {
+            text.into()
+        }
         Setting::Duration(time) => duration(*time).into(),
         Setting::Secret(name) => InlineTable::from_iter([("secret", name.as_str())]).into(),
         Setting::Register(source) => source.to_string().into(),
         Setting::List(items) => {
-            let list: Array = items.iter().filter_map(|item| value(key, item, case)).collect();
-            if key.name == "alarms" { one_item_per_line(list) } else { list }.into()
+            let list: Array = items
+                .iter()
+                .filter_map(|item| value(key, item, case))
+                .collect();
+            if key.name == "alarms" {
+                one_item_per_line(list)
+            } else {
+                list
+            }
+            .into()
         }
-        Setting::Map(entries) => entries.iter().filter_map(|(name, item)| Some((name, value(key, item, case)?))).collect(),
-        Setting::Table(settings) => write_keys(key.format.keys()?, settings, None, case.clone()).into_inline_table().into(),
+        Setting::Map(entries) => entries
+            .iter()
+            .filter_map(|(name, item)| Some((name, value(key, item, case)?)))
+            .collect(),
+        Setting::Table(settings) => write_keys(key.format.keys()?, settings, None, case.clone())
+            .into_inline_table()
+            .into(),
     })
 }
 
-/// Writes a line terminator with escapes, such as `"\r\n"`. A literal line break would be invisible, and an editor could change it. Falls
-/// back to the library's quoting if Rust's escapes are not valid TOML.
+/// Writes a line terminator with escapes, such as `"\r\n"`. A literal line break would be
+/// invisible, and an editor could change it. Falls back to the library's quoting if Rust's escapes
+/// are not valid TOML.
 fn escaped(end: &str) -> Value {
     format!("{end:?}").parse().unwrap_or_else(|_| end.into())
 }
 
 fn one_item_per_line(mut list: Array) -> Array {
-    list.iter_mut().for_each(|item| item.decor_mut().set_prefix("\n  "));
+    list.iter_mut()
+        .for_each(|item| item.decor_mut().set_prefix("\n  "));
     list.set_trailing("\n");
     list.set_trailing_comma(true);
     list

@@ -146,33 +146,72 @@ fn printed_site_round_trips_unchanged() {
 #[test]
 fn mail_server_without_tls_round_trips() {
     let without_tls = PRINTED.replace("user = \"lab@example.org\"", "tls = false");
-    assert_eq!(to_toml(&SiteFile::parse(&without_tls, "site.toml").expect("a valid file").site), without_tls);
+    assert_eq!(
+        to_toml(
+            &SiteFile::parse(&without_tls, "site.toml")
+                .expect("a valid file")
+                .site
+        ),
+        without_tls
+    );
 }
 
 #[test]
 fn every_keyword_round_trips() {
-    let mut site = SiteFile::parse(PRINTED, "site.toml").expect("a valid file").site;
+    let mut site = SiteFile::parse(PRINTED, "site.toml")
+        .expect("a valid file")
+        .site;
     let tag = site.devices["chiller-1"].tags["temperature_setpoint"].clone();
     // Remove the settings that require a writable or a readable tag.
-    let plain = TagSpec { alarms: vec![], select: None, two_person: false, ramp_per_s: None, ..tag.clone() };
+    let plain = TagSpec {
+        alarms: vec![],
+        select: None,
+        two_person: false,
+        ramp_per_s: None,
+        ..tag.clone()
+    };
     let device = site.devices.get_mut("chiller-1").expect("the device");
     for (i, (takeover, _)) in TAKEOVER.iter().enumerate() {
         for (j, (access, _)) in ACCESS.iter().enumerate() {
             // A read-only tag has no safe value.
-            let takeover = if access.is_writable() { takeover } else { &TAKEOVER[0].0 };
+            let takeover = if access.is_writable() {
+                takeover
+            } else {
+                &TAKEOVER[0].0
+            };
             let safe = tag.safe.clone().filter(|_| access.is_writable());
-            let mut variant = TagSpec { takeover: *takeover, access: *access, verify: None, safe, dangerous: false, ..plain.clone() };
-            variant.source = model::site::Register::parse(&format!("holding:{}", 200 + 10 * i + 2 * j)).expect("a register").into();
-            device.tags.insert(Name::new(&format!("t{i}{j}")).expect("a name"), variant);
+            let mut variant = TagSpec {
+                takeover: *takeover,
+                access: *access,
+                verify: None,
+                safe,
+                dangerous: false,
+                ..plain.clone()
+            };
+            variant.source =
+                model::site::Register::parse(&format!("holding:{}", 200 + 10 * i + 2 * j))
+                    .expect("a register")
+                    .into();
+            device
+                .tags
+                .insert(Name::new(&format!("t{i}{j}")).expect("a name"), variant);
         }
     }
-    let alarms = &mut device.tags.get_mut("outlet_temperature").expect("the tag").alarms;
+    let alarms = &mut device
+        .tags
+        .get_mut("outlet_temperature")
+        .expect("the tag")
+        .alarms;
     *alarms = alarms
         .iter()
         .flat_map(|alarm| {
             Priority::ALL.map(|(priority, keyword)| {
                 let name = Name::new(&format!("{}-{keyword}", alarm.name)).expect("a name");
-                AlarmSpec { name, priority, ..alarm.clone() }
+                AlarmSpec {
+                    name,
+                    priority,
+                    ..alarm.clone()
+                }
             })
         })
         .collect();
@@ -182,33 +221,62 @@ fn every_keyword_round_trips() {
 
 #[test]
 fn every_fence_and_safe_value_round_trips() {
-    let site = SiteFile::parse(PRINTED, "site.toml").expect("a valid file").site;
+    let site = SiteFile::parse(PRINTED, "site.toml")
+        .expect("a valid file")
+        .site;
     let assert_round_trips = |change: &dyn Fn(&mut SiteSpec)| {
         let mut site = site.clone();
         change(&mut site);
-        let reparsed = SiteFile::parse(&to_toml(&site), "site.toml").map_err(|error| error.to_string());
+        let reparsed =
+            SiteFile::parse(&to_toml(&site), "site.toml").map_err(|error| error.to_string());
         assert_eq!(reparsed.map(|file| file.site), Ok(site));
     };
     assert_round_trips(&|site| site.failback = None);
     assert_round_trips(&|site| site.resume_within *= 2);
     assert_round_trips(&|site| site.resume_unattended = true);
     assert_round_trips(&|site| site.browser_editing = false);
-    for fencing in [Fencing::LeaseOnly, Fencing::SingleConnection, Fencing::Gate { address: "gate.lab:7502".into() }] {
-        assert_round_trips(&|site| site.devices.get_mut("chiller-1").expect("the device").fencing = fencing.clone());
+    for fencing in [
+        Fencing::LeaseOnly,
+        Fencing::SingleConnection,
+        Fencing::Gate {
+            address: "gate.lab:7502".into(),
+        },
+    ] {
+        assert_round_trips(&|site| {
+            site.devices
+                .get_mut("chiller-1")
+                .expect("the device")
+                .fencing = fencing.clone()
+        });
     }
     for (on_lease_loss, _) in ON_LEASE_LOSS {
-        assert_round_trips(&|site| site.devices.get_mut("chiller-1").expect("the device").on_lease_loss = *on_lease_loss);
+        assert_round_trips(&|site| {
+            site.devices
+                .get_mut("chiller-1")
+                .expect("the device")
+                .on_lease_loss = *on_lease_loss
+        });
     }
-    let kinds =
-        [("bool", Value::Bool(true)), ("i16", Value::I64(-5)), ("f32", Value::F64(-0.5)), ("string(4)", Value::Text("a\"b".into()))];
+    let kinds = [
+        ("bool", Value::Bool(true)),
+        ("i16", Value::I64(-5)),
+        ("f32", Value::F64(-0.5)),
+        ("string(4)", Value::Text("a\"b".into())),
+    ];
     for (kind, safe) in kinds {
         assert_round_trips(&|site| {
             let device = site.devices.get_mut("chiller-1").expect("the device");
             // Remove the settings that require a numeric tag.
             device.tags.values_mut().for_each(|tag| tag.alarms.clear());
-            let tag = device.tags.get_mut("temperature_setpoint").expect("the tag");
+            let tag = device
+                .tags
+                .get_mut("temperature_setpoint")
+                .expect("the tag");
             tag.ramp_per_s = None;
-            (tag.value_type, tag.limits) = (labkeeper_model::site::ValueType::parse(kind).expect("a type"), None);
+            (tag.value_type, tag.limits) = (
+                labkeeper_model::site::ValueType::parse(kind).expect("a type"),
+                None,
+            );
             tag.safe = Some(safe.clone());
         });
     }
@@ -223,18 +291,29 @@ fn recording_rule_round_trips_and_is_validated() {
             1,
         );
         let file = SiteFile::parse(&text, "site.toml").map_err(|error| error.to_string())?;
-        let reparsed = SiteFile::parse(&to_toml(&file.site), "site.toml").expect("the output is valid");
+        let reparsed =
+            SiteFile::parse(&to_toml(&file.site), "site.toml").expect("the output is valid");
         assert_eq!(reparsed.site, file.site);
         Ok::<_, String>(file.site.devices["chiller-1"].tags["outlet_temperature"].record)
     };
-    let every = |seconds, deadband| Some(Recording { every: Duration::from_secs(seconds), deadband });
+    let every = |seconds, deadband| {
+        Some(Recording {
+            every: Duration::from_secs(seconds),
+            deadband,
+        })
+    };
     assert_eq!(round_trip("record = false"), Ok(None));
     assert_eq!(round_trip("record = true"), Ok(every(60, 0.0)));
-    assert_eq!(round_trip("record = { deadband = 0.5 }"), Ok(every(60, 0.5)));
+    assert_eq!(
+        round_trip("record = { deadband = 0.5 }"),
+        Ok(every(60, 0.5))
+    );
     assert_eq!(round_trip("record = { every = \"5s\" }"), Ok(every(5, 0.0)));
-    for (bad, expected) in
-        [("{ every = \"10ms\" }", "is not between"), ("{ deadband = -1 }", "is not a valid deadband"), ("\"off\"", "true or false")]
-    {
+    for (bad, expected) in [
+        ("{ every = \"10ms\" }", "is not between"),
+        ("{ deadband = -1 }", "is not a valid deadband"),
+        ("\"off\"", "true or false"),
+    ] {
         let error = round_trip(&format!("record = {bad}")).expect_err(bad);
         assert!(error.contains(expected), "{error}");
     }
@@ -242,6 +321,14 @@ fn recording_rule_round_trips_and_is_validated() {
 
 #[test]
 fn empty_site_round_trips() {
-    let site = SiteSpec { name: "a \"lab\"\nwith two lines".into(), ..SiteSpec::default() };
-    assert_eq!(SiteFile::parse(&to_toml(&site), "site.toml").expect("the output is valid").site, site);
+    let site = SiteSpec {
+        name: "a \"lab\"\nwith two lines".into(),
+        ..SiteSpec::default()
+    };
+    assert_eq!(
+        SiteFile::parse(&to_toml(&site), "site.toml")
+            .expect("the output is valid")
+            .site,
+        site
+    );
 }

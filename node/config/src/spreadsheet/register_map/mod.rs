@@ -4,7 +4,8 @@
 //! CSV -> headers -> each row converted to a row of a tags file -> the normal tags import
 //! ```
 //!
-//! An existing tag therefore keeps the settings that the table does not cover, and importing the same table again changes nothing.
+//! An existing tag therefore keeps the settings that the table does not cover, and importing the
+//! same table again changes nothing.
 
 pub(crate) mod address;
 mod headers;
@@ -48,27 +49,54 @@ pub struct RegisterMapOptions {
 /// Imports a register table into a site file. Both file names are only used in messages.
 ///
 /// # Errors
-/// Fails if the site file is already invalid or lacks the device. Returns `sheet_invalid`, with all invalid rows, if the table cannot be
-/// imported.
+/// Fails if the site file is already invalid or lacks the device. Returns `sheet_invalid`, with all
+/// invalid rows, if the table cannot be imported.
 pub fn import_registers(
     (text, file): (&str, &str),
     options: &RegisterMapOptions,
     (bytes, table_file): (&[u8], &str),
 ) -> Result<ImportResult, ConfigError> {
     let (before, document) = parse_site_file(text, file)?;
-    let found = before.devices.get_key_value(options.device.as_str()).filter(|(_, device)| device.driver.is_modbus());
+    let found = before
+        .devices
+        .get_key_value(options.device.as_str())
+        .filter(|(_, device)| device.driver.is_modbus());
     let (device, spec) = found.ok_or_else(|| no_device(file, &options.device))?;
-    let reader = RegisterMapReader { options, segment: &spec.segment, device, base: inherited::base(&document, &options.device) };
+    let reader = RegisterMapReader {
+        options,
+        segment: &spec.segment,
+        device,
+        base: inherited::base(&document, &options.device),
+    };
     let mut diagnostics = Diagnostics::new(table_file);
-    let rows = decode_csv(bytes, &mut diagnostics).map(|text| reader.rows(&text, &mut diagnostics)).unwrap_or_default();
-    merge((before, document, file), CsvKind::Tags, &rows, (diagnostics, table_file))
+    let rows = decode_csv(bytes, &mut diagnostics)
+        .map(|text| reader.rows(&text, &mut diagnostics))
+        .unwrap_or_default();
+    merge(
+        (before, document, file),
+        CsvKind::Tags,
+        &rows,
+        (diagnostics, table_file),
+    )
 }
 
 fn no_device(file: &str, device: &str) -> ConfigError {
-    let (message, remedy) = ("the file has no such Modbus device".to_owned(), "add it first, with segment, driver and address".to_owned());
-    let finding =
-        Finding { severity: Severity::Error, file: file.to_owned(), line: None, key: format!("devices.{device}"), message, remedy };
-    ConfigError { code: ErrorCode::SiteInvalid, findings: vec![finding] }
+    let (message, remedy) = (
+        "the file has no such Modbus device".to_owned(),
+        "add it first, with segment, driver and address".to_owned(),
+    );
+    let finding = Finding {
+        severity: Severity::Error,
+        file: file.to_owned(),
+        line: None,
+        key: format!("devices.{device}"),
+        message,
+        remedy,
+    };
+    ConfigError {
+        code: ErrorCode::SiteInvalid,
+        findings: vec![finding],
+    }
 }
 
 /// An invalid cell: the key of its column, and the problem.
@@ -79,16 +107,32 @@ struct RowCells(BTreeMap<&'static str, String>);
 
 impl RowCells {
     fn new(keys: &[Option<&'static str>], record: &csv::StringRecord) -> Self {
-        let cells = keys.iter().zip(record).filter_map(|(key, cell)| Some(((*key)?, unescape(cell.trim()))));
-        Self(cells.filter(|(_, cell)| !["", "-", "–", "—", "\u{2212}", "n/a", "N/A"].contains(&cell.as_str())).collect())
+        let cells = keys
+            .iter()
+            .zip(record)
+            .filter_map(|(key, cell)| Some(((*key)?, unescape(cell.trim()))));
+        Self(
+            cells
+                .filter(|(_, cell)| {
+                    !["", "-", "–", "—", "\u{2212}", "n/a", "N/A"].contains(&cell.as_str())
+                })
+                .collect(),
+        )
     }
 
     fn text(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str)
     }
 
-    fn read<T>(&self, key: &'static str, read: impl FnOnce(&str) -> Result<T, InvalidValue>) -> Result<Option<T>, CellError> {
-        self.text(key).map(read).transpose().map_err(|invalid| (key, invalid))
+    fn read<T>(
+        &self,
+        key: &'static str,
+        read: impl FnOnce(&str) -> Result<T, InvalidValue>,
+    ) -> Result<Option<T>, CellError> {
+        self.text(key)
+            .map(read)
+            .transpose()
+            .map_err(|invalid| (key, invalid))
     }
 
     fn name(&self) -> Option<&str> {
@@ -97,7 +141,10 @@ impl RowCells {
 
     /// Returns the access mode, as the cell of a tags file.
     fn access(&self) -> Result<Option<&'static str>, CellError> {
-        self.read("access", vocabulary::access)?.map_or_else(|| self.read("writable", vocabulary::writable), |access| Ok(Some(access)))
+        self.read("access", vocabulary::access)?.map_or_else(
+            || self.read("writable", vocabulary::writable),
+            |access| Ok(Some(access)),
+        )
     }
 
     /// Returns the scale, as the cell of a tags file.
@@ -105,10 +152,19 @@ impl RowCells {
         let multiplier = self.text("scale").map(vocabulary::scale);
         let divisor = self.read("divisor", vocabulary::divisor)?;
         let is_given = multiplier.is_some() || divisor.is_some();
-        let mut factors = multiplier.into_iter().chain(divisor).filter(|scale| scale.as_str() != "1");
+        let mut factors = multiplier
+            .into_iter()
+            .chain(divisor)
+            .filter(|scale| scale.as_str() != "1");
         let scale = factors.next().unwrap_or_default();
         if factors.next().is_some() {
-            return Err(("divisor", InvalidValue::new("the row also has a scale", "combine both in one of the columns")));
+            return Err((
+                "divisor",
+                InvalidValue::new(
+                    "the row also has a scale",
+                    "combine both in one of the columns",
+                ),
+            ));
         }
         Ok(is_given.then_some(scale))
     }
@@ -121,12 +177,21 @@ impl RowCells {
     /// Checks whether the row is a section heading or a reserved register.
     fn is_heading_or_reserved(&self) -> bool {
         self.0.len() == 1
-            || self.name().is_some_and(|name| ["reserved", "unused", "notused", "spare"].contains(&vocabulary::normalize(name).as_str()))
+            || self.name().is_some_and(|name| {
+                ["reserved", "unused", "notused", "spare"]
+                    .contains(&vocabulary::normalize(name).as_str())
+            })
     }
 }
 
 fn missing(key: &'static str) -> CellError {
-    (key, InvalidValue::new("is missing", format!("fill it in, or map its column, like --columns \"HEAD={key}\"")))
+    (
+        key,
+        InvalidValue::new(
+            "is missing",
+            format!("fill it in, or map its column, like --columns \"HEAD={key}\""),
+        ),
+    )
 }
 
 struct RegisterMapReader<'m> {
@@ -139,17 +204,38 @@ struct RegisterMapReader<'m> {
 impl RegisterMapReader<'_> {
     fn rows(&self, text: &str, diagnostics: &mut Diagnostics) -> Vec<Row> {
         let columns = &self.options.columns;
-        let grid = Grid::detect(text, |row| match row.iter().filter_map(|header| columns.key(header)).collect::<Vec<_>>()[..] {
-            // The other headers may be in another language.
-            ["register"] => row.iter().filter(|header| !header.trim().is_empty()).count() > 2,
-            ref known => known.len() > 1,
+        let grid = Grid::detect(text, |row| {
+            match row
+                .iter()
+                .filter_map(|header| columns.key(header))
+                .collect::<Vec<_>>()[..]
+            {
+                // The other headers may be in another language.
+                ["register"] => {
+                    row.iter()
+                        .filter(|header| !header.trim().is_empty())
+                        .count()
+                        > 2
+                }
+                ref known => known.len() > 1,
+            }
         });
-        let Some(grid) = diagnostics.record(grid) else { return vec![] };
+        let Some(grid) = diagnostics.record(grid) else {
+            return vec![];
+        };
         let mut records = grid.rows();
-        let (header_row, headers) = records.next().unwrap_or_else(|| (1, csv::StringRecord::new()));
-        let Some(keys) = columns.keys(header_row, &headers, diagnostics) else { return vec![] };
-        let inferred =
-            self.infer_text_length(grid.rows().skip(1).map(|(number, record)| (number, RowCells::new(&keys, &record))), diagnostics);
+        let (header_row, headers) = records
+            .next()
+            .unwrap_or_else(|| (1, csv::StringRecord::new()));
+        let Some(keys) = columns.keys(header_row, &headers, diagnostics) else {
+            return vec![];
+        };
+        let inferred = self.infer_text_length(
+            grid.rows()
+                .skip(1)
+                .map(|(number, record)| (number, RowCells::new(&keys, &record))),
+            diagnostics,
+        );
         let mut rows = vec![];
         let mut seen = BTreeMap::new();
         // A table that spans several pages repeats its header on each page.
@@ -158,16 +244,34 @@ impl RegisterMapReader<'_> {
             if cells.0.is_empty() {
                 continue;
             }
-            if record.len() > headers.len() && (grid.separator == b',' || record.iter().skip(headers.len()).any(|cell| !cell.is_empty())) {
-                let remedy = "quote text that contains commas, and write numbers with a decimal point";
-                diagnostics.error(number, "", InvalidValue::new("has more cells than the header", remedy));
+            if record.len() > headers.len()
+                && (grid.separator == b','
+                    || record
+                        .iter()
+                        .skip(headers.len())
+                        .any(|cell| !cell.is_empty()))
+            {
+                let remedy =
+                    "quote text that contains commas, and write numbers with a decimal point";
+                diagnostics.error(
+                    number,
+                    "",
+                    InvalidValue::new("has more cells than the header", remedy),
+                );
             } else if cells.is_heading_or_reserved() {
-                diagnostics.warning(number, "", InvalidValue::new("is a heading or a reserved register", "the row is ignored"));
+                diagnostics.warning(
+                    number,
+                    "",
+                    InvalidValue::new("is a heading or a reserved register", "the row is ignored"),
+                );
             } else {
                 let check_unique = |row: Row| match seen.insert(row.tag.clone(), number) {
                     Some(first) => Err((
                         "name",
-                        InvalidValue::new(format!("{} already appears in row {first}", row.tag.tag()), "give each row a unique name"),
+                        InvalidValue::new(
+                            format!("{} already appears in row {first}", row.tag.tag()),
+                            "give each row a unique name",
+                        ),
                     )),
                     None => Ok(row),
                 };
@@ -188,104 +292,195 @@ impl RegisterMapReader<'_> {
             diagnostics.error(
                 header_row,
                 "",
-                InvalidValue::new("no row below the header describes a tag", "give each register a row with address, name and type"),
+                InvalidValue::new(
+                    "no row below the header describes a tag",
+                    "give each register a row with address, name and type",
+                ),
             );
         }
         rows
     }
 
-    /// Infers the unit of the lengths in square brackets, and records a warning that names it. Invalid rows are ignored here.
-    fn infer_text_length(&self, rows: impl Iterator<Item = (usize, RowCells)>, diagnostics: &mut Diagnostics) -> TextLength {
+    /// Infers the unit of the lengths in square brackets, and records a warning that names it.
+    /// Invalid rows are ignored here.
+    fn infer_text_length(
+        &self,
+        rows: impl Iterator<Item = (usize, RowCells)>,
+        diagnostics: &mut Diagnostics,
+    ) -> TextLength {
         let mut addresses = BTreeSet::new();
         let mut texts = vec![];
         for (row, cells) in rows {
-            let Ok(RegisterSource { first, .. }) = self.location(&cells) else { continue };
+            let Ok(RegisterSource { first, .. }) = self.location(&cells) else {
+                continue;
+            };
             addresses.insert(first);
             if let Ok(Some(ValueType::Text(length))) = cells.read("type", vocabulary::value_type)
                 && cells.has_ambiguous_length()
                 && !cells.is_heading_or_reserved()
             {
-                let is_writable = cells.access().ok().flatten().is_some_and(|access| !access.is_empty());
-                texts.push(AmbiguousText { row, first, length, is_writable });
+                let is_writable = cells
+                    .access()
+                    .ok()
+                    .flatten()
+                    .is_some_and(|access| !access.is_empty());
+                texts.push(AmbiguousText {
+                    row,
+                    first,
+                    length,
+                    is_writable,
+                });
             }
         }
         let inferred = TextLength::infer(&texts, &addresses);
         if let Some(text) = texts.first().filter(|_| self.options.text_length.is_none()) {
-            let (unit, other) = if inferred == TextLength::Registers { ("registers", "bytes") } else { ("bytes", "registers") };
+            let (unit, other) = if inferred == TextLength::Registers {
+                ("registers", "bytes")
+            } else {
+                ("bytes", "registers")
+            };
             let message = format!("string lengths in square brackets are read as {unit}");
             diagnostics.warning(
                 text.row,
                 "",
-                InvalidValue::new(message, format!("if the manual counts {other}, add --text-length {other}")),
+                InvalidValue::new(
+                    message,
+                    format!("if the manual counts {other}, add --text-length {other}"),
+                ),
             );
         }
         inferred
     }
 
-    /// Converts one row to the format of a tags file. `inferred` is the unit of the string lengths in square brackets.
+    /// Converts one row to the format of a tags file. `inferred` is the unit of the string lengths
+    /// in square brackets.
     fn row(&self, number: usize, cells: &RowCells, inferred: TextLength) -> Result<Row, CellError> {
-        let name = vocabulary::name(cells.name().ok_or_else(|| missing("name"))?).map_err(|invalid| ("name", invalid))?;
+        let name = vocabulary::name(cells.name().ok_or_else(|| missing("name"))?)
+            .map_err(|invalid| ("name", invalid))?;
         let (location, value_type) = self.location_and_type(cells)?;
-        let text_length = self.options.text_length.or(cells.has_ambiguous_length().then_some(inferred));
+        let text_length = self
+            .options
+            .text_length
+            .or(cells.has_ambiguous_length().then_some(inferred));
         let value_type = match (value_type, text_length) {
-            (ValueType::Text(registers), Some(TextLength::Registers)) => ValueType::Text(2 * registers),
+            (ValueType::Text(registers), Some(TextLength::Registers)) => {
+                ValueType::Text(2 * registers)
+            }
             _ => value_type,
         };
         let stored = location.stored_type(value_type);
         let access = cells.access()?;
         let is_writable = access.is_some_and(|access| !access.is_empty());
-        let [min, max] = if is_writable { ["min_in_unit", "max_in_unit"] } else { ["valid_min_in_unit", "valid_max_in_unit"] };
+        let [min, max] = if is_writable {
+            ["min_in_unit", "max_in_unit"]
+        } else {
+            ["valid_min_in_unit", "valid_max_in_unit"]
+        };
         // Manuals give a boolean the range 0 to 1 and two labels. A boolean tag needs neither.
-        let numeric_cell = |key| cells.text(key).filter(|_| value_type.is_number()).map(str::to_owned);
-        let word_order = self.options.word_order.filter(|_| stored.is_number() && stored.cells() > 1);
+        let numeric_cell = |key| {
+            cells
+                .text(key)
+                .filter(|_| value_type.is_number())
+                .map(str::to_owned)
+        };
+        let word_order = self
+            .options
+            .word_order
+            .filter(|_| stored.is_number() && stored.cells() > 1);
         let tag_cells = [
             ("description", cells.text("description").map(escape_cell)),
             ("register", Some(location.to_string())),
             ("type", Some(value_type.to_string())),
-            ("bits_of", location.bits.filter(|bits| bits.of != ValueType::U16).map(|bits| bits.of.to_string())),
-            ("word_order", word_order.map(|order| if order == WordOrder::Little { "little" } else { "" }.to_owned())),
+            (
+                "bits_of",
+                location
+                    .bits
+                    .filter(|bits| bits.of != ValueType::U16)
+                    .map(|bits| bits.of.to_string()),
+            ),
+            (
+                "word_order",
+                word_order.map(|order| {
+                    if order == WordOrder::Little {
+                        "little"
+                    } else {
+                        ""
+                    }
+                    .to_owned()
+                }),
+            ),
             ("access", access.map(str::to_owned)),
             ("unit", cells.read("unit", vocabulary::unit)?),
             ("scale_in_unit_per_count", cells.scale()?),
             ("offset_in_unit", numeric_cell("value_offset")),
             (min, numeric_cell("min")),
             (max, numeric_cell("max")),
-            ("code_labels", cells.read("labels", vocabulary::labels)?.filter(|_| value_type.is_number())),
+            (
+                "code_labels",
+                cells
+                    .read("labels", vocabulary::labels)?
+                    .filter(|_| value_type.is_number()),
+            ),
         ];
-        let cells = tag_cells.into_iter().filter_map(|(header, cell)| Some((header, cell?))).collect();
-        Ok(Row { number, tag: TagPath::new(self.segment, self.device, &name), alarm: None, cells })
+        let cells = tag_cells
+            .into_iter()
+            .filter_map(|(header, cell)| Some((header, cell?)))
+            .collect();
+        Ok(Row {
+            number,
+            tag: TagPath::new(self.segment, self.device, &name),
+            alarm: None,
+            cells,
+        })
     }
 
     /// Returns the location in a row's address column.
     fn location(&self, cells: &RowCells) -> Result<RegisterSource, CellError> {
         let table = cells.read("table", vocabulary::table)?;
-        let mut location =
-            cells.read("register", |cell| address::read(cell, table, self.options.numbering))?.ok_or_else(|| missing("register"))?;
-        location.first = source::add_base(location.first, self.base).map_err(|invalid| ("register", invalid))?;
+        let mut location = cells
+            .read("register", |cell| {
+                address::read(cell, table, self.options.numbering)
+            })?
+            .ok_or_else(|| missing("register"))?;
+        location.first =
+            source::add_base(location.first, self.base).map_err(|invalid| ("register", invalid))?;
         Ok(location)
     }
 
-    /// Returns the location and type of a row's tag. For a bit field, manuals give the type of the value that contains the bits.
-    fn location_and_type(&self, cells: &RowCells) -> Result<(RegisterSource, ValueType), CellError> {
+    /// Returns the location and type of a row's tag. For a bit field, manuals give the type of the
+    /// value that contains the bits.
+    fn location_and_type(
+        &self,
+        cells: &RowCells,
+    ) -> Result<(RegisterSource, ValueType), CellError> {
         let mut location = self.location(cells)?;
-        location.bits = cells.read("bit", |cell| source::bits(&cell.replace("..", "-")))?.or(location.bits);
+        location.bits = cells
+            .read("bit", |cell| source::bits(&cell.replace("..", "-")))?
+            .or(location.bits);
         let declared_type = cells.read("type", vocabulary::value_type)?;
         // Some programs append ".0" to every integer.
-        if let Some(cell) =
-            cells.text("register").filter(|cell| cell.ends_with(".0") && declared_type.is_some_and(|kind| kind != ValueType::Bool))
-        {
+        if let Some(cell) = cells.text("register").filter(|cell| {
+            cell.ends_with(".0") && declared_type.is_some_and(|kind| kind != ValueType::Bool)
+        }) {
             return Err((
                 "register",
-                InvalidValue::new(format!("{cell:?} may be the register or its bit 0"), "remove .0, or give the type BOOL"),
+                InvalidValue::new(
+                    format!("{cell:?} may be the register or its bit 0"),
+                    "remove .0, or give the type BOOL",
+                ),
             ));
         }
         let Some(bits) = &mut location.bits else {
             return Ok((
                 location,
-                declared_type.or(location.first.table.is_bits().then_some(ValueType::Bool)).ok_or_else(|| missing("type"))?,
+                declared_type
+                    .or(location.first.table.is_bits().then_some(ValueType::Bool))
+                    .ok_or_else(|| missing("type"))?,
             ));
         };
-        bits.of = declared_type.filter(|declared_type| declared_type.cells() > 1).unwrap_or(ValueType::U16);
+        bits.of = declared_type
+            .filter(|declared_type| declared_type.cells() > 1)
+            .unwrap_or(ValueType::U16);
         let value_type = match bits.count {
             1 => ValueType::Bool,
             2..=16 => ValueType::U16,

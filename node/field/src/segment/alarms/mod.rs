@@ -1,5 +1,5 @@
-//! The alarm task of one segment, which runs at the segment's owner. It passes every reading to the detectors, and commits their reports to
-//! the Raft log.
+//! The alarm task of one segment, which runs at the segment's owner. It passes every reading to the
+//! detectors, and commits their reports to the Raft log.
 //!
 //! ```text
 //!  buses ──► alarm feed ──► SegmentDetectors ──► one batch at a time ──► log ──► state machine
@@ -7,8 +7,9 @@
 //!                               └── recorded state: at the start, and once a second ┘
 //! ```
 //!
-//! The detectors decide whether a condition holds, and the state machine decides what that means for the alarm. While one batch is in
-//! flight, further reports accumulate for the next, so a burst of alarms needs few log entries.
+//! The detectors decide whether a condition holds, and the state machine decides what that means
+//! for the alarm. While one batch is in flight, further reports accumulate for the next, so a burst
+//! of alarms needs few log entries.
 
 mod device_alarms;
 mod setpoint_lost;
@@ -33,22 +34,28 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use view::{DetectorInputs, now, recorded, to_condition_report};
 
-/// How often the time-based checks run. Missing readings and expressions are reported within 250 ms. Checking 10,000 alarms takes
-/// milliseconds.
+/// How often the time-based checks run. Missing readings and expressions are reported within
+/// 250 ms. Checking 10,000 alarms takes milliseconds.
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
-/// How often the reported state is compared with the replicated state. A lost report is therefore repeated within a second.
+/// How often the reported state is compared with the replicated state. A lost report is therefore
+/// repeated within a second.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum number of readings handled at once. The time-based checks can run between two batches.
+/// The maximum number of readings handled at once. The time-based checks can run between two
+/// batches.
 const BATCH_MAX: usize = 1_024;
-/// The maximum number of reports in one entry. At 100 bytes each that is about 25 kB. 10,000 simultaneous alarms need 40 entries.
+/// The maximum number of reports in one entry. At 100 bytes each that is about 25 kB. 10,000
+/// simultaneous alarms need 40 entries.
 const REPORTS_MAX: usize = 256;
-/// The timeout of one proposal. It covers several elections. Lost reports are sent again with their original timestamps.
+/// The timeout of one proposal. It covers several elections. Lost reports are sent again with their
+/// original timestamps.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before a failed proposal is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// The maximum number of items that the text of an alarm names. Three fit a stored text together with their causes.
+/// The maximum number of items that the text of an alarm names. Three fit a stored text together
+/// with their causes.
 const NAMED_MAX: usize = 3;
-/// The time without progress after which the supervisor considers this task hung. It equals 20 ticks.
+/// The time without progress after which the supervisor considers this task hung. It equals 20
+/// ticks.
 pub const HANG_AFTER: Duration = Duration::from_secs(5);
 
 /// Detects alarms for as long as this node owns the segment.
@@ -56,7 +63,9 @@ pub const HANG_AFTER: Duration = Duration::from_secs(5);
 /// # Errors
 /// Never fails. The supervisor handles panics.
 pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> {
-    let Ok(name) = Name::new(&segment.name) else { return Ok(()) };
+    let Ok(name) = Name::new(&segment.name) else {
+        return Ok(());
+    };
     let mut readings = segment.alarm_feed.readings().await;
     let mut task = AlarmTask::new(segment, name);
     let mut ticks = interval(TICK_INTERVAL);
@@ -75,7 +84,8 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             Ok(()) = edits.changed() => task.follow_edit(),
             Some(delivered) = task.reports.join_next() => task.handle_result(delivered.ok().flatten()),
             _ = ticks.tick() => {
-                // The check must not combine the current qualities with values that queued readings have replaced.
+                // The check must not combine the current qualities with values that queued readings
+                // have replaced.
                 let now = now();
                 for (tag, sample) in (0..readings.len()).map_while(|_| readings.try_recv().ok()) {
                     task.detectors.handle_sample(&tag, &sample, now, &task.inputs);
@@ -95,7 +105,8 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     }
 }
 
-/// The result of a proposal: the index of its entry, and the reports in it. `None` if it may not have been committed.
+/// The result of a proposal: the index of its entry, and the reports in it. `None` if it may not
+/// have been committed.
 type ProposalResult = Option<(LogIndex, Vec<PendingReport>)>;
 
 struct AlarmTask {
@@ -108,7 +119,8 @@ struct AlarmTask {
     remote_inputs: Vec<Arc<TagInput>>,
     /// At most one proposal is in flight.
     reports: JoinSet<ProposalResult>,
-    /// The index of the latest entry with reports from this task. Until this node has applied it, its replica is older than the reports.
+    /// The index of the latest entry with reports from this task. Until this node has applied it,
+    /// its replica is older than the reports.
     last_report_index: LogIndex,
     reconciled_at: Instant,
     /// When `device_alarms` was last updated.
@@ -117,7 +129,10 @@ struct AlarmTask {
 
 impl AlarmTask {
     fn new(segment: Arc<Segment>, name: Name) -> Self {
-        let inputs = DetectorInputs { tags: segment.inputs(), cluster: segment.context.cluster.clone() };
+        let inputs = DetectorInputs {
+            tags: segment.inputs(),
+            cluster: segment.context.cluster.clone(),
+        };
         let detectors = build_detectors(&segment, &name);
         let remote_inputs = connect_remote_inputs(&segment, &detectors);
         Self {
@@ -134,11 +149,13 @@ impl AlarmTask {
         }
     }
 
-    /// Passes the current time and the health of each device to the detectors. Also reconciles them if that is due.
+    /// Passes the current time and the health of each device to the detectors. Also reconciles them
+    /// if that is due.
     fn tick(&mut self) {
         let dropped = self.segment.alarm_feed.take_dropped();
         if dropped > 0 {
-            self.device_alarms.record_overload(&self.segment.name, now().moment);
+            self.device_alarms
+                .record_overload(&self.segment.name, now().moment);
             tracing::warn!(
                 segment = self.segment.name,
                 left_out = dropped,
@@ -150,29 +167,48 @@ impl AlarmTask {
         }
         let now = now();
         for (_, bus) in self.segment.buses() {
-            for (((device, stats), values), missed) in bus.stats().devices.into_iter().zip(bus.value_statuses()).zip(bus.missed_changes()) {
+            for (((device, stats), values), missed) in bus
+                .stats()
+                .devices
+                .into_iter()
+                .zip(bus.value_statuses())
+                .zip(bus.missed_changes())
+            {
                 if responding_from_health(stats.health) == Responding::Yes {
-                    self.segment.owner_alarms.set(OwnerAlarm::NotSubscribed, &device, missed.map(|reason| format!("{device}: {reason}")));
+                    self.segment.owner_alarms.set(
+                        OwnerAlarm::NotSubscribed,
+                        &device,
+                        missed.map(|reason| format!("{device}: {reason}")),
+                    );
                 }
-                let is_quarantined = self.segment.context.cluster.read(|machine| machine.quarantine(device.as_str()).is_some());
+                let is_quarantined = self
+                    .segment
+                    .context
+                    .cluster
+                    .read(|machine| machine.quarantine(device.as_str()).is_some());
                 let (responding, error) = match (responding_from_health(stats.health), values) {
                     _ if is_quarantined => (Responding::Unknown, None),
                     (Responding::Yes, ValueStatus::Unknown) => (Responding::Unknown, None),
-                    (Responding::Yes, ValueStatus::Unusable(reason)) => (Responding::No, Some(reason)),
+                    (Responding::Yes, ValueStatus::Unusable(reason)) => {
+                        (Responding::No, Some(reason))
+                    }
                     (responding, _) => (responding, stats.last_error),
                 };
-                self.detectors.handle_device(&device, responding, error.as_deref(), now);
+                self.detectors
+                    .handle_device(&device, responding, error.as_deref(), now);
             }
         }
         self.detectors.handle_time(now, &self.inputs);
         self.segment.restarts.update(&self.segment);
         if self.checked_at.elapsed() >= RECONCILE_INTERVAL {
             self.checked_at = Instant::now();
-            self.device_alarms.update(&self.segment, &self.segment.site, &self.detectors, now);
+            self.device_alarms
+                .update(&self.segment, &self.segment.site, &self.detectors, now);
         }
     }
 
-    /// Reconciles the detectors with the replicated state, unless this node has not applied its latest report yet.
+    /// Reconciles the detectors with the replicated state, unless this node has not applied its
+    /// latest report yet.
     fn reconcile(&mut self) {
         self.reconciled_at = Instant::now();
         let cluster = self.segment.context.cluster.clone();
@@ -183,7 +219,8 @@ impl AlarmTask {
         });
     }
 
-    /// Changes to the newest snapshot. Only the detectors of changed alarms and restarted devices start again.
+    /// Changes to the newest snapshot. Only the detectors of changed alarms and restarted devices
+    /// start again.
     fn follow_edit(&mut self) {
         let segment = self.segment.current();
         if Arc::ptr_eq(&segment, &self.segment) {
@@ -191,8 +228,12 @@ impl AlarmTask {
         }
         // This evaluates the changes that are waiting for the end of their poll.
         self.detectors.handle_time(now(), &self.inputs);
-        let previous = std::mem::replace(&mut self.detectors, build_detectors(&segment, &self.name));
-        self.detectors.inherit(previous, &self.segment.site, &segment.site, |device| segment.continues(&self.segment, device));
+        let previous =
+            std::mem::replace(&mut self.detectors, build_detectors(&segment, &self.name));
+        self.detectors
+            .inherit(previous, &self.segment.site, &segment.site, |device| {
+                segment.continues(&self.segment, device)
+            });
         self.remote_inputs = connect_remote_inputs(&segment, &self.detectors);
         self.segment = segment;
     }
@@ -206,13 +247,32 @@ impl AlarmTask {
         if pending.is_empty() {
             return;
         }
-        let Segment { context, name, epoch, .. } = self.segment.as_ref();
-        for PendingReport { alarm, at, report: word } in &pending {
+        let Segment {
+            context,
+            name,
+            epoch,
+            ..
+        } = self.segment.as_ref();
+        for PendingReport {
+            alarm,
+            at,
+            report: word,
+        } in &pending
+        {
             tracing::debug!(%alarm, at = at.0, ?word, "reporting an alarm condition");
         }
         let reports = pending.iter().cloned().map(to_condition_report).collect();
-        let report = AlarmCommand::Report { node: context.me, segment: name.clone(), epoch: *epoch, reports };
-        self.reports.spawn(deliver(context.cluster.clone(), LogCommand::Alarm(report), pending));
+        let report = AlarmCommand::Report {
+            node: context.me,
+            segment: name.clone(),
+            epoch: *epoch,
+            reports,
+        };
+        self.reports.spawn(deliver(
+            context.cluster.clone(),
+            LogCommand::Alarm(report),
+            pending,
+        ));
     }
 
     fn handle_result(&mut self, result: ProposalResult) {
@@ -234,18 +294,33 @@ impl Drop for AlarmTask {
 /// Lists the first items, and counts the others.
 fn summary(items: &[String]) -> String {
     let (named, others) = items.split_at(items.len().min(NAMED_MAX));
-    if others.is_empty() { named.join(", ") } else { format!("{} and {} more", named.join(", "), others.len()) }
+    if others.is_empty() {
+        named.join(", ")
+    } else {
+        format!("{} and {} more", named.join(", "), others.len())
+    }
 }
 
-/// Builds the segment's detectors from the current site configuration, starting from the conditions in the replicated state.
+/// Builds the segment's detectors from the current site configuration, starting from the conditions
+/// in the replicated state.
 fn build_detectors(segment: &Segment, name: &Name) -> SegmentDetectors {
-    let mut detectors = segment
-        .context
-        .cluster
-        .read(|machine| SegmentDetectors::new(&segment.site, name, &|alarm| recorded(machine, alarm), same_poll_window, now()));
+    let mut detectors = segment.context.cluster.read(|machine| {
+        SegmentDetectors::new(
+            &segment.site,
+            name,
+            &|alarm| recorded(machine, alarm),
+            same_poll_window,
+            now(),
+        )
+    });
     let sources: Vec<TagPath> = detectors.sources().cloned().collect();
     for tag in &sources {
-        if let Some(value) = segment.context.latest.get(tag).and_then(|measured| measured.sample.value) {
+        if let Some(value) = segment
+            .context
+            .latest
+            .get(tag)
+            .and_then(|measured| measured.sample.value)
+        {
             detectors.handle_last_known(tag, &value);
         }
     }
@@ -253,18 +328,30 @@ fn build_detectors(segment: &Segment, name: &Name) -> SegmentDetectors {
     detectors
 }
 
-/// Adds the readings of the other segments' tags that the detectors need to the feed, until the result is dropped.
+/// Adds the readings of the other segments' tags that the detectors need to the feed, until the
+/// result is dropped.
 fn connect_remote_inputs(segment: &Segment, detectors: &SegmentDetectors) -> Vec<Arc<TagInput>> {
     let connect = |tag: &TagPath| {
         let input = Arc::new(segment.alarm_feed.remote_input(tag));
         segment.context.latest.connect_alarms(tag, &input);
         input
     };
-    detectors.sources().filter(|tag| tag.segment() != segment.name).map(connect).collect()
+    detectors
+        .sources()
+        .filter(|tag| tag.segment() != segment.name)
+        .map(connect)
+        .collect()
 }
 
-async fn deliver(cluster: Cluster, command: LogCommand, reports: Vec<PendingReport>) -> ProposalResult {
-    match cluster.propose(command, Instant::now() + PROPOSE_TIMEOUT).await {
+async fn deliver(
+    cluster: Cluster,
+    command: LogCommand,
+    reports: Vec<PendingReport>,
+) -> ProposalResult {
+    match cluster
+        .propose(command, Instant::now() + PROPOSE_TIMEOUT)
+        .await
+    {
         Ok(proposed) => {
             match proposed.reply {
                 Ok(Reply::Reported { refused: 0 }) => {}

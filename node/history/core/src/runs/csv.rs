@@ -1,4 +1,5 @@
-//! Formats the rows of a run as CSV. An array is one cell with its elements in brackets, and a missing value is an empty cell.
+//! Formats the rows of a run as CSV. An array is one cell with its elements in brackets, and a
+//! missing value is an empty cell.
 
 use super::table::{Column, Table, cells, element_bytes};
 use crate::csv::write_row;
@@ -9,8 +10,13 @@ use std::time::{Duration, UNIX_EPOCH};
 /// Returns the line with the names and units of the columns, such as `voltage [V]`.
 #[must_use]
 pub fn header(table: &Table) -> Vec<u8> {
-    let title =
-        |Column { name, unit, .. }: &Column| if unit.is_empty() { escape_cell(name) } else { escape_cell(&format!("{name} [{unit}]")) };
+    let title = |Column { name, unit, .. }: &Column| {
+        if unit.is_empty() {
+            escape_cell(name)
+        } else {
+            escape_cell(&format!("{name} [{unit}]"))
+        }
+    };
     let mut lines = Writer::from_writer(vec![]);
     if !table.columns().is_empty() {
         write_row(&mut lines, table.columns().iter().map(title));
@@ -21,11 +27,20 @@ pub fn header(table: &Table) -> Vec<u8> {
 /// Returns one line for each row.
 #[must_use]
 pub fn rows(table: &Table) -> Vec<u8> {
-    let mut columns: Vec<_> = table.columns().iter().map(|column| (column, cells(column))).collect();
+    let mut columns: Vec<_> = table
+        .columns()
+        .iter()
+        .map(|column| (column, cells(column)))
+        .collect();
     let mut lines = Writer::from_writer(vec![]);
     for _ in 0..table.rows() {
-        let row =
-            columns.iter_mut().map(|(column, cells)| cells.next().flatten().map(|cell| format_cell(column, cell)).unwrap_or_default());
+        let row = columns.iter_mut().map(|(column, cells)| {
+            cells
+                .next()
+                .flatten()
+                .map(|cell| format_cell(column, cell))
+                .unwrap_or_default()
+        });
         write_row(&mut lines, row);
     }
     lines.into_inner().unwrap_or_default()
@@ -41,9 +56,15 @@ pub fn format_cell(column: &Column, cell: &[u8]) -> String {
         return format_element(&column.element, cell);
     }
     let size = element_bytes(&column.element).unwrap_or(1);
-    let mut items: Vec<String> = cell.chunks(size).map(|bytes| format_element(&column.element, bytes)).collect();
+    let mut items: Vec<String> = cell
+        .chunks(size)
+        .map(|bytes| format_element(&column.element, bytes))
+        .collect();
     for length in column.inner_shape.iter().rev() {
-        items = items.chunks(*length as usize).map(|inner| format!("[{}]", inner.join(","))).collect();
+        items = items
+            .chunks(*length as usize)
+            .map(|inner| format!("[{}]", inner.join(",")))
+            .collect();
     }
     format!("[{}]", items.join(","))
 }
@@ -55,10 +76,16 @@ fn format_element(element: &str, bytes: &[u8]) -> String {
     let signed = (i64::from_le_bytes(wide) << unused_bits) >> unused_bits;
     match element {
         "f64" => format!("{:?}", f64::from_le_bytes(wide)),
-        "f32" => format!("{:?}", f32::from_le_bytes([wide[0], wide[1], wide[2], wide[3]])),
+        "f32" => format!(
+            "{:?}",
+            f32::from_le_bytes([wide[0], wide[1], wide[2], wide[3]])
+        ),
         "bool" => (signed != 0).to_string(),
         "time" => match u64::try_from(signed) {
-            Ok(unix_ns) => humantime::format_rfc3339_nanos(UNIX_EPOCH + Duration::from_nanos(unix_ns)).to_string(),
+            Ok(unix_ns) => {
+                humantime::format_rfc3339_nanos(UNIX_EPOCH + Duration::from_nanos(unix_ns))
+                    .to_string()
+            }
             // The formatter has no dates before 1970.
             Err(_) => signed.to_string(),
         },
@@ -73,8 +100,13 @@ mod tests {
 
     #[test]
     fn texts_stay_texts_and_arrays_keep_their_shape() {
-        let note =
-            Column { name: "=note".into(), element: "text".into(), lengths: vec![4, -1], data: b"=1,2".to_vec(), ..Column::default() };
+        let note = Column {
+            name: "=note".into(),
+            element: "text".into(),
+            lengths: vec![4, -1],
+            data: b"=1,2".to_vec(),
+            ..Column::default()
+        };
         let image = Column {
             name: "image".into(),
             unit: "V".into(),
@@ -86,6 +118,9 @@ mod tests {
         };
         let table = Table::new(vec![note, image]).expect("a table");
         let text = String::from_utf8([header(&table), rows(&table)].concat()).expect("text");
-        assert_eq!(text, "'=note,image [V]\n\"'=1,2\",\"[[1,2],[3,-1]]\"\n,[]\n");
+        assert_eq!(
+            text,
+            "'=note,image [V]\n\"'=1,2\",\"[[1,2],[3,-1]]\"\n,[]\n"
+        );
     }
 }

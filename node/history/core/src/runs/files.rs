@@ -1,12 +1,14 @@
-//! The files of a run, and the decisions that follow from their names: which file has a row, and which files to fetch, merge or remove.
+//! The files of a run, and the decisions that follow from their names: which file has a row, and
+//! which files to fetch, merge or remove.
 //!
 //! ```text
 //!   0000042-5f3a9c01-rows-1-0-250-8000-9be1c2d4.parquet     run, nonce, attempt, first row, end, bytes in memory, CRC-32
 //!   0000042-5f3a9c01-settings-1-1830-07c1aa3e.json          run, nonce, name, version, bytes, CRC-32
 //! ```
 //!
-//! A file never changes, so the data of a run is the union of the files on all nodes. An attempt has one writer, so two of its files agree
-//! on the rows that both have. Where attempts overlap, the highest one counts.
+//! A file never changes, so the data of a run is the union of the files on all nodes. An attempt
+//! has one writer, so two of its files agree on the rows that both have. Where attempts overlap,
+//! the highest one counts.
 
 use super::table::ROWS_MAX;
 use labkeeper_model::CommandId;
@@ -15,9 +17,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 
-/// Files are merged up to this size in memory. A page of rows decodes one file, which then takes tens of milliseconds.
+/// Files are merged up to this size in memory. A page of rows decodes one file, which then takes
+/// tens of milliseconds.
 pub const MERGED_BYTES_MAX: u64 = 8 << 20;
-/// The small files of a run in progress are merged once there are this many. A reader opens each of them.
+/// The small files of a run in progress are merged once there are this many. A reader opens each of
+/// them.
 const MERGE_FILES_MIN: usize = 32;
 
 /// Identifies a run. The nonce tells it from a run that had the same id before a restore.
@@ -31,14 +35,18 @@ impl RunKey {
     /// `request` is the id of the request that started the run.
     #[must_use]
     pub fn new(id: u64, request: CommandId) -> Self {
-        Self { id, nonce: crc32fast::hash(&request.0) }
+        Self {
+            id,
+            nonce: crc32fast::hash(&request.0),
+        }
     }
 }
 
 /// What a file holds.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Content {
-    /// The rows from `first` up to `end`. A file without rows marks the place at which a new writer has taken over.
+    /// The rows from `first` up to `end`. A file without rows marks the place at which a new writer
+    /// has taken over.
     Rows {
         attempt: u32,
         first: u64,
@@ -64,7 +72,12 @@ impl RunFile {
     /// Returns the name for the bytes `encoded`.
     #[must_use]
     pub fn new(run: RunKey, content: Content, bytes: usize, encoded: &[u8]) -> Self {
-        Self { run, content, bytes: bytes as u64, crc32: crc32fast::hash(encoded) }
+        Self {
+            run,
+            content,
+            bytes: bytes as u64,
+            crc32: crc32fast::hash(encoded),
+        }
     }
 
     /// Returns `None` for any name that `to_string` does not produce.
@@ -72,20 +85,36 @@ impl RunFile {
     pub fn parse(text: &str) -> Option<Self> {
         let (stem, extension) = text.split_once('.')?;
         let parts: Vec<&str> = stem.split('-').collect();
-        let [id, nonce, content @ .., bytes, crc32] = parts.as_slice() else { return None };
+        let [id, nonce, content @ .., bytes, crc32] = parts.as_slice() else {
+            return None;
+        };
         let content = match (extension, content) {
             ("parquet", ["rows", attempt, first, end]) => {
                 let (first, end): (u64, u64) = (first.parse().ok()?, end.parse().ok()?);
-                end.checked_sub(first).filter(|rows| *rows <= ROWS_MAX as u64)?;
-                Content::Rows { attempt: attempt.parse().ok()?, first, end }
+                end.checked_sub(first)
+                    .filter(|rows| *rows <= ROWS_MAX as u64)?;
+                Content::Rows {
+                    attempt: attempt.parse().ok()?,
+                    first,
+                    end,
+                }
             }
-            ("json", [name, version]) if is_document_name(name) => {
-                Content::Document { name: (*name).to_owned(), version: version.parse().ok()? }
-            }
+            ("json", [name, version]) if is_document_name(name) => Content::Document {
+                name: (*name).to_owned(),
+                version: version.parse().ok()?,
+            },
             _ => return None,
         };
-        let run = RunKey { id: id.parse().ok()?, nonce: u32::from_str_radix(nonce, 16).ok()? };
-        let file = Self { run, content, bytes: bytes.parse::<u32>().ok()?.into(), crc32: u32::from_str_radix(crc32, 16).ok()? };
+        let run = RunKey {
+            id: id.parse().ok()?,
+            nonce: u32::from_str_radix(nonce, 16).ok()?,
+        };
+        let file = Self {
+            run,
+            content,
+            bytes: bytes.parse::<u32>().ok()?.into(),
+            crc32: u32::from_str_radix(crc32, 16).ok()?,
+        };
         (file.to_string() == text).then_some(file)
     }
 
@@ -98,37 +127,67 @@ impl RunFile {
     /// Returns the attempt of a file of rows.
     #[must_use]
     pub const fn attempt(&self) -> Option<u32> {
-        if let Content::Rows { attempt, .. } = self.content { Some(attempt) } else { None }
+        if let Content::Rows { attempt, .. } = self.content {
+            Some(attempt)
+        } else {
+            None
+        }
     }
 
     /// Returns the numbers of the rows. A document has none.
     #[must_use]
     pub const fn rows(&self) -> Range<u64> {
-        if let Content::Rows { first, end, .. } = self.content { first..end } else { 0..0 }
+        if let Content::Rows { first, end, .. } = self.content {
+            first..end
+        } else {
+            0..0
+        }
     }
 
     /// Returns the name of a document.
     #[must_use]
     pub fn document(&self) -> Option<&str> {
-        if let Content::Document { name, .. } = &self.content { Some(name) } else { None }
+        if let Content::Document { name, .. } = &self.content {
+            Some(name)
+        } else {
+            None
+        }
     }
 }
 
 impl fmt::Display for RunFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { run: RunKey { id, nonce }, bytes, crc32, .. } = self;
+        let Self {
+            run: RunKey { id, nonce },
+            bytes,
+            crc32,
+            ..
+        } = self;
         match &self.content {
-            Content::Rows { attempt, first, end } => {
-                write!(f, "{id:07}-{nonce:08x}-rows-{attempt}-{first}-{end}-{bytes}-{crc32:08x}.parquet")
+            Content::Rows {
+                attempt,
+                first,
+                end,
+            } => {
+                write!(
+                    f,
+                    "{id:07}-{nonce:08x}-rows-{attempt}-{first}-{end}-{bytes}-{crc32:08x}.parquet"
+                )
             }
-            Content::Document { name, version } => write!(f, "{id:07}-{nonce:08x}-{name}-{version}-{bytes}-{crc32:08x}.json"),
+            Content::Document { name, version } => write!(
+                f,
+                "{id:07}-{nonce:08x}-{name}-{version}-{bytes}-{crc32:08x}.json"
+            ),
         }
     }
 }
 
 #[must_use]
 pub fn is_document_name(name: &str) -> bool {
-    (1..=40).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
+    (1..=40).contains(&name.len())
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
 }
 
 /// The rows that are taken from one file.
@@ -148,16 +207,23 @@ impl Piece {
     }
 }
 
-/// Returns the file of the latest append. Its end is the number of the run's rows, and it has all of the run's columns.
+/// Returns the file of the latest append. Its end is the number of the run's rows, and it has all
+/// of the run's columns.
 #[must_use]
 pub fn last_rows(files: &[RunFile]) -> Option<&RunFile> {
-    files.iter().filter(|file| file.attempt().is_some()).max_by_key(|file| (file.attempt(), reach(file)))
+    files
+        .iter()
+        .filter(|file| file.attempt().is_some())
+        .max_by_key(|file| (file.attempt(), reach(file)))
 }
 
 /// Returns the newest version of a document.
 #[must_use]
 pub fn newest_document<'f>(files: &'f [RunFile], name: &str) -> Option<&'f RunFile> {
-    files.iter().filter(|file| file.document() == Some(name)).max()
+    files
+        .iter()
+        .filter(|file| file.document() == Some(name))
+        .max()
 }
 
 /// Returns the source of each row that the files have, in the order of the rows.
@@ -175,7 +241,10 @@ pub fn pieces(files: &[RunFile]) -> Vec<Piece> {
                 if !rows.is_empty() {
                     gaps.push(next..rows.start);
                     next = rows.end;
-                    pieces.push(Piece { file: piece.file.clone(), rows });
+                    pieces.push(Piece {
+                        file: piece.file.clone(),
+                        rows,
+                    });
                 }
             }
             gaps.push(next..gap.end);
@@ -189,11 +258,20 @@ pub fn pieces(files: &[RunFile]) -> Vec<Piece> {
 /// Returns the files that have anything that the others lack.
 #[must_use]
 pub fn essential(files: &[RunFile]) -> BTreeSet<RunFile> {
-    let mut kept: BTreeSet<RunFile> = files.iter().filter_map(|file| newest_document(files, file.document()?).cloned()).collect();
+    let mut kept: BTreeSet<RunFile> = files
+        .iter()
+        .filter_map(|file| newest_document(files, file.document()?).cloned())
+        .collect();
     for attempt in attempts(files) {
         let pieces = cover(files, attempt);
         if pieces.is_empty() {
-            kept.extend(files.iter().filter(|file| file.attempt() == Some(attempt)).max().cloned());
+            kept.extend(
+                files
+                    .iter()
+                    .filter(|file| file.attempt() == Some(attempt))
+                    .max()
+                    .cloned(),
+            );
         }
         kept.extend(pieces.into_iter().map(|piece| piece.file));
     }
@@ -206,23 +284,40 @@ pub fn covers(files: &[RunFile], wanted: &RunFile) -> bool {
     if let Some(name) = wanted.document() {
         return newest_document(files, name).is_some_and(|newest| newest >= wanted);
     }
-    let mut ranges: Vec<Range<u64>> = files.iter().filter(|file| file.attempt() == wanted.attempt()).map(RunFile::rows).collect();
+    let mut ranges: Vec<Range<u64>> = files
+        .iter()
+        .filter(|file| file.attempt() == wanted.attempt())
+        .map(RunFile::rows)
+        .collect();
     ranges.sort_by_key(|rows| rows.start);
-    let reached = ranges.iter().fold(wanted.rows().start, |next, rows| if rows.start <= next { next.max(rows.end) } else { next });
+    let reached = ranges.iter().fold(wanted.rows().start, |next, rows| {
+        if rows.start <= next {
+            next.max(rows.end)
+        } else {
+            next
+        }
+    });
     !ranges.is_empty() && reached >= wanted.rows().end
 }
 
-/// Returns the groups of consecutive pieces that should each become one file. A group never spans two attempts, because this node may lack
-/// the files of an attempt between them.
+/// Returns the groups of consecutive pieces that should each become one file. A group never spans
+/// two attempts, because this node may lack the files of an attempt between them.
 #[must_use]
 pub fn merges(files: &[RunFile], has_ended: bool) -> Vec<Vec<Piece>> {
     let mut groups: Vec<Vec<Piece>> = vec![];
     let mut bytes = 0;
-    for piece in attempts(files).into_iter().flat_map(|attempt| cover(files, attempt)) {
+    for piece in attempts(files)
+        .into_iter()
+        .flat_map(|attempt| cover(files, attempt))
+    {
         bytes += piece.file.bytes;
         let fits = |group: &[Piece]| {
-            let is_next = group.last().is_some_and(|last| last.file.attempt() == piece.file.attempt() && last.rows.end == piece.rows.start);
-            is_next && bytes <= MERGED_BYTES_MAX && piece.rows.end - group[0].rows.start <= ROWS_MAX as u64
+            let is_next = group.last().is_some_and(|last| {
+                last.file.attempt() == piece.file.attempt() && last.rows.end == piece.rows.start
+            });
+            is_next
+                && bytes <= MERGED_BYTES_MAX
+                && piece.rows.end - group[0].rows.start <= ROWS_MAX as u64
         };
         match groups.last_mut() {
             Some(group) if fits(group) => group.push(piece),
@@ -247,7 +342,8 @@ pub fn merges(files: &[RunFile], has_ended: bool) -> Vec<Vec<Piece>> {
     groups
 }
 
-/// Orders the files of an attempt by their end. Of two with the same end, the merged one is higher, because the other is about to be removed.
+/// Orders the files of an attempt by their end. Of two with the same end, the merged one is higher,
+/// because the other is about to be removed.
 fn reach(file: &RunFile) -> (u64, Reverse<u64>, u32) {
     (file.rows().end, Reverse(file.rows().start), file.crc32)
 }
@@ -258,14 +354,24 @@ fn attempts(files: &[RunFile]) -> BTreeSet<u32> {
 
 /// Returns all rows of one attempt, from as few files as possible.
 fn cover(files: &[RunFile], attempt: u32) -> Vec<Piece> {
-    let mut sorted: Vec<&RunFile> = files.iter().filter(|file| file.attempt() == Some(attempt) && !file.rows().is_empty()).collect();
+    let mut sorted: Vec<&RunFile> = files
+        .iter()
+        .filter(|file| file.attempt() == Some(attempt) && !file.rows().is_empty())
+        .collect();
     sorted.sort();
     let (mut pieces, mut next, mut rest) = (vec![], 0, sorted.as_slice());
     while let Some(first) = rest.first() {
         next = first.rows().start.max(next);
         let (begun, later) = rest.split_at(rest.partition_point(|file| file.rows().start <= next));
-        if let Some(longest) = begun.iter().max_by_key(|file| reach(file)).filter(|file| file.rows().end > next) {
-            pieces.push(Piece { file: (*longest).clone(), rows: next..longest.rows().end });
+        if let Some(longest) = begun
+            .iter()
+            .max_by_key(|file| reach(file))
+            .filter(|file| file.rows().end > next)
+        {
+            pieces.push(Piece {
+                file: (*longest).clone(),
+                rows: next..longest.rows().end,
+            });
             next = longest.rows().end;
         }
         rest = later;

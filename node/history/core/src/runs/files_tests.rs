@@ -6,42 +6,93 @@ use proptest::prelude::*;
 const RUN: RunKey = RunKey { id: 42, nonce: 7 };
 
 fn rows(attempt: u32, first: u64, end: u64) -> RunFile {
-    RunFile::new(RUN, Content::Rows { attempt, first, end }, usize::try_from(end - first).expect("a few rows") * 100, b"")
+    RunFile::new(
+        RUN,
+        Content::Rows {
+            attempt,
+            first,
+            end,
+        },
+        usize::try_from(end - first).expect("a few rows") * 100,
+        b"",
+    )
 }
 
 /// Returns each row with the attempt that supplies it.
 fn sources(files: &[RunFile]) -> Vec<(u64, Option<u32>)> {
-    pieces(files).iter().flat_map(|piece| piece.rows.clone().map(|row| (row, piece.file.attempt()))).collect()
+    pieces(files)
+        .iter()
+        .flat_map(|piece| piece.rows.clone().map(|row| (row, piece.file.attempt())))
+        .collect()
 }
 
 fn any_files() -> impl Strategy<Value = Vec<RunFile>> {
-    prop::collection::vec((1_u32..4, 0_u64..12, 0_u64..6).prop_map(|(attempt, first, count)| rows(attempt, first, first + count)), 0..10)
+    prop::collection::vec(
+        (1_u32..4, 0_u64..12, 0_u64..6)
+            .prop_map(|(attempt, first, count)| rows(attempt, first, first + count)),
+        0..10,
+    )
 }
 
 #[test]
 fn names_stay_readable() {
-    let document = RunFile::new(RUN, Content::Document { name: "settings".into(), version: 2 }, 2, b"{}");
-    let names = ["0000042-00000007-rows-1-5-8-300-00000000.parquet", "0000042-00000007-settings-2-2-a3a6bf43.json"];
-    assert_eq!(names.map(RunFile::parse), [Some(rows(1, 5, 8)), Some(document)]);
+    let document = RunFile::new(
+        RUN,
+        Content::Document {
+            name: "settings".into(),
+            version: 2,
+        },
+        2,
+        b"{}",
+    );
+    let names = [
+        "0000042-00000007-rows-1-5-8-300-00000000.parquet",
+        "0000042-00000007-settings-2-2-a3a6bf43.json",
+    ];
+    assert_eq!(
+        names.map(RunFile::parse),
+        [Some(rows(1, 5, 8)), Some(document)]
+    );
 }
 
 #[test]
 fn unacknowledged_rows_of_a_node_that_returns_are_replaced() {
     let before_the_first_row = [rows(1, 0, 2), rows(1, 2, 5), rows(2, 2, 2)];
     assert_eq!(sources(&before_the_first_row), [(0, Some(1)), (1, Some(1))]);
-    assert_eq!(sources(&[rows(1, 0, 5), rows(2, 2, 3)]), [(0, Some(1)), (1, Some(1)), (2, Some(2))]);
+    assert_eq!(
+        sources(&[rows(1, 0, 5), rows(2, 2, 3)]),
+        [(0, Some(1)), (1, Some(1)), (2, Some(2))]
+    );
 }
 
 #[test]
 fn reader_uses_no_file_that_a_merge_has_replaced() {
-    assert_eq!(last_rows(&[rows(1, 0, 1), rows(1, 0, 2), rows(1, 1, 2)]), Some(&rows(1, 0, 2)));
+    assert_eq!(
+        last_rows(&[rows(1, 0, 1), rows(1, 0, 2), rows(1, 1, 2)]),
+        Some(&rows(1, 0, 2))
+    );
 }
 
 #[test]
 fn running_run_does_not_rewrite_a_large_file() {
-    let files: Vec<RunFile> = [rows(1, 0, 1_000)].into_iter().chain((1_000..1_040).map(|row| rows(1, row, row + 1))).collect();
-    let first_rows = |files: &[RunFile], has_ended| merges(files, has_ended).iter().map(|group| group[0].rows.start).collect::<Vec<_>>();
-    assert_eq!([first_rows(&files[..9], false), first_rows(&files, false), first_rows(&files, true)], [vec![], vec![1_000], vec![0]]);
+    let files: Vec<RunFile> = [rows(1, 0, 1_000)]
+        .into_iter()
+        .chain((1_000..1_040).map(|row| rows(1, row, row + 1)))
+        .collect();
+    let first_rows = |files: &[RunFile], has_ended| {
+        merges(files, has_ended)
+            .iter()
+            .map(|group| group[0].rows.start)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        [
+            first_rows(&files[..9], false),
+            first_rows(&files, false),
+            first_rows(&files, true)
+        ],
+        [vec![], vec![1_000], vec![0]]
+    );
 }
 
 proptest! {

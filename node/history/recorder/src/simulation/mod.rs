@@ -1,8 +1,11 @@
-//! The history simulation: three recorders run through one night on simulated disks and with simulated time. Nodes lose power, freeze, are
-//! partitioned or run out of disk space, each for minutes or hours. Meanwhile one node records, users import corrections at arbitrary
-//! nodes, and a database consumes the history. At the end, every node must return the values that the device had.
+//! The history simulation: three recorders run through one night on simulated disks and with
+//! simulated time. Nodes lose power, freeze, are partitioned or run out of disk space, each for
+//! minutes or hours. Meanwhile one node records, users import corrections at arbitrary nodes, and a
+//! database consumes the history. At the end, every node must return the values that the device
+//! had.
 //!
-//! `LABKEEPER_SEEDS=1..200` runs other seeds, and `LABKEEPER_RATE=20000` sets the number of samples per second.
+//! `LABKEEPER_SEEDS=1..200` runs other seeds, and `LABKEEPER_RATE=20000` sets the number of samples
+//! per second.
 
 mod checker;
 mod node;
@@ -17,14 +20,27 @@ const SEEDS: [u64; 6] = [0, 4, 7, 16, 46, 50];
 #[test]
 fn every_node_returns_the_true_history_after_random_faults() {
     let number = |text: &str| text.parse::<u64>().expect("a number");
-    let range = |text: String| text.split_once("..").map(|(from, to)| number(from)..number(to)).expect("FROM..TO");
-    let scale = std::env::var("LABKEEPER_RATE").map_or(Scale::SMALL, |rate| Scale::with_rate(number(&rate)));
+    let range = |text: String| {
+        text.split_once("..")
+            .map(|(from, to)| number(from)..number(to))
+            .expect("FROM..TO")
+    };
+    let scale = std::env::var("LABKEEPER_RATE")
+        .map_or(Scale::SMALL, |rate| Scale::with_rate(number(&rate)));
     let mut failures = vec![];
-    for seed in std::env::var("LABKEEPER_SEEDS").map_or(SEEDS.to_vec(), |text| range(text).collect()) {
+    for seed in
+        std::env::var("LABKEEPER_SEEDS").map_or(SEEDS.to_vec(), |text| range(text).collect())
+    {
         let mut world = World::new(seed, scale);
         match world.run().and_then(|()| check_history(&world)) {
-            Ok(samples) => println!("seed {seed}: {samples} samples on every node; faults: {}", world.fault_log.join(", ")),
-            Err(error) => failures.push(format!("seed {seed}: {error}\n    faults: {}", world.fault_log.join(", "))),
+            Ok(samples) => println!(
+                "seed {seed}: {samples} samples on every node; faults: {}",
+                world.fault_log.join(", ")
+            ),
+            Err(error) => failures.push(format!(
+                "seed {seed}: {error}\n    faults: {}",
+                world.fault_log.join(", ")
+            )),
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));

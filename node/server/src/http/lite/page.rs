@@ -7,8 +7,8 @@ use labkeeper_model::Timestamp;
 use labkeeper_proto::v1;
 use serde::Deserialize;
 
-/// Seconds between automatic refreshes. The page is normally 10 kB, a seventh of the data that a 40 kbit/s link carries in that time. In
-/// the worst case it is half of that data.
+/// Seconds between automatic refreshes. The page is normally 10 kB, a seventh of the data that a 40
+/// kbit/s link carries in that time. In the worst case it is half of that data.
 const REFRESH_S: u32 = 15;
 
 /// The query parameters of the page.
@@ -24,9 +24,18 @@ pub(crate) struct LiteParams {
 impl LiteParams {
     /// Returns the relative URL of the page with these parameters.
     pub(super) fn link(&self) -> String {
-        let texts = [("selector", &self.selector), ("after", &self.after), ("alarms", &self.alarms)];
-        let texts = texts.into_iter().filter(|(_, text)| !text.is_empty()).map(|(name, text)| format!("{name}={}", UrlEncoded(text)));
-        let parts: Vec<String> = texts.chain(self.still.then(|| "still=true".to_owned())).collect();
+        let texts = [
+            ("selector", &self.selector),
+            ("after", &self.after),
+            ("alarms", &self.alarms),
+        ];
+        let texts = texts
+            .into_iter()
+            .filter(|(_, text)| !text.is_empty())
+            .map(|(name, text)| format!("{name}={}", UrlEncoded(text)));
+        let parts: Vec<String> = texts
+            .chain(self.still.then(|| "still=true".to_owned()))
+            .collect();
         format!("lite?{}", parts.join("&amp;"))
     }
 }
@@ -48,12 +57,27 @@ pub(super) struct PageData {
 
 impl PageData {
     pub(super) fn html(&self, params: &LiteParams) -> String {
-        let v1::GetClusterStatusResponse { site_name, answered_by, leader, .. } = &self.cluster;
-        let name = if site_name.is_empty() { "Labkeeper" } else { site_name };
-        let leader_html =
-            if leader.is_empty() { "<b class=\"doubt\">No leader</b>".to_owned() } else { format!("Leader: {}", HtmlEscaped(leader)) };
+        let v1::GetClusterStatusResponse {
+            site_name,
+            answered_by,
+            leader,
+            ..
+        } = &self.cluster;
+        let name = if site_name.is_empty() {
+            "Labkeeper"
+        } else {
+            site_name
+        };
+        let leader_html = if leader.is_empty() {
+            "<b class=\"doubt\">No leader</b>".to_owned()
+        } else {
+            format!("Leader: {}", HtmlEscaped(leader))
+        };
         let warning = self.not_ready_reason.as_ref().map(|reason| {
-            format!("<p class=\"doubt\"><b>Alarms and segment owners may be out of date:</b> {}.</p>\n", HtmlEscaped(reason))
+            format!(
+                "<p class=\"doubt\"><b>Alarms and segment owners may be out of date:</b> {}.</p>\n",
+                HtmlEscaped(reason)
+            )
         });
         format!(
             "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
@@ -61,7 +85,11 @@ impl PageData {
              {refresh}<title>{name}</title>\n<link rel=\"icon\" href=\"favicon.svg\">\n<link rel=\"stylesheet\" href=\"lite.css\">\n</head>\n<body>\n\
              <h1>{name}</h1>\n<p>{leader_html}; served by {answered_by}. {timestamp_html}</p>\n{warning}{alarms}{segments}{values}\
              <p><a href=\"./\">The full web UI</a>, with trends and controls, needs JavaScript.</p>\n</body>\n</html>\n",
-            refresh = if params.still { String::new() } else { format!("<meta http-equiv=\"refresh\" content=\"{REFRESH_S}\">\n") },
+            refresh = if params.still {
+                String::new()
+            } else {
+                format!("<meta http-equiv=\"refresh\" content=\"{REFRESH_S}\">\n")
+            },
             name = HtmlEscaped(name),
             answered_by = HtmlEscaped(answered_by),
             timestamp_html = self.timestamp_html(params),
@@ -75,9 +103,15 @@ impl PageData {
     /// Renders the page's timestamp and the link that toggles auto-refresh.
     fn timestamp_html(&self, params: &LiteParams) -> String {
         let [day, time_of_day, zone] = date_and_time(self.now, &site_zone(&self.cluster.timezone));
-        let toggle_link = LiteParams { still: !params.still, ..params.clone() }.link();
+        let toggle_link = LiteParams {
+            still: !params.still,
+            ..params.clone()
+        }
+        .link();
         let refresh_html = if params.still {
-            format!("Auto-refresh is off: <a href=\"{toggle_link}\">refresh</a> every {REFRESH_S} s.")
+            format!(
+                "Auto-refresh is off: <a href=\"{toggle_link}\">refresh</a> every {REFRESH_S} s."
+            )
         } else {
             format!("Refreshed every {REFRESH_S} s: <a href=\"{toggle_link}\">pause</a>.")
         };

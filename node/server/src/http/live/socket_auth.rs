@@ -1,5 +1,5 @@
-//! Authenticates and authorizes a live socket. Browsers cannot set custom headers on a WebSocket, so the token is sent as the first
-//! message.
+//! Authenticates and authorizes a live socket. Browsers cannot set custom headers on a WebSocket,
+//! so the token is sent as the first message.
 
 use super::socket::{Disconnected, LiveSocket, encode_response};
 use crate::http::middleware::HttpAuthContext;
@@ -15,36 +15,75 @@ use tokio::time::timeout;
 
 pub(super) struct SocketAuth {
     pub(super) context: HttpAuthContext,
-    /// On a site without authentication, this is `None` until the client's first message, which may be a token.
+    /// On a site without authentication, this is `None` until the client's first message, which may
+    /// be a token.
     authorized: Option<AuthorizedCall>,
     _viewer_slot: Option<LimiterSlot<()>>,
 }
 
 impl SocketAuth {
     /// Admits a socket. If the port requires a token, nothing is sent before the token is checked.
-    pub(super) async fn new(context: HttpAuthContext, api: &ReadOnlyApi, socket: &mut LiveSocket) -> Result<Self, Disconnected> {
+    pub(super) async fn new(
+        context: HttpAuthContext,
+        api: &ReadOnlyApi,
+        socket: &mut LiveSocket,
+    ) -> Result<Self, Disconnected> {
         context.credentials.connection.disable_idle_timeout();
-        let mut auth = Self { context, authorized: None, _viewer_slot: None };
+        let mut auth = Self {
+            context,
+            authorized: None,
+            _viewer_slot: None,
+        };
         if auth.context.requires_token() {
             let has_token = auth.context.credentials.token.is_some();
-            let token = if has_token { None } else { timeout(AUTH_TIMEOUT, receive_token(socket)).await.unwrap_or(Ok(None))? };
+            let token = if has_token {
+                None
+            } else {
+                timeout(AUTH_TIMEOUT, receive_token(socket))
+                    .await
+                    .unwrap_or(Ok(None))?
+            };
             auth.authorize(token.as_deref(), socket).await?;
         }
-        Ok(Self { _viewer_slot: close_on_error(api.acquire_viewer_slot(), socket).await?, ..auth })
+        Ok(Self {
+            _viewer_slot: close_on_error(api.acquire_viewer_slot(), socket).await?,
+            ..auth
+        })
     }
 
-    /// Authorizes the socket with a new token. Without a token, authorizes it only if that has not happened yet.
-    pub(super) async fn authorize(&mut self, token: Option<&str>, socket: &mut LiveSocket) -> Result<(), Disconnected> {
+    /// Authorizes the socket with a new token. Without a token, authorizes it only if that has not
+    /// happened yet.
+    pub(super) async fn authorize(
+        &mut self,
+        token: Option<&str>,
+        socket: &mut LiveSocket,
+    ) -> Result<(), Disconnected> {
         if token.is_some() || self.authorized.is_none() {
             self.context.credentials.token = token.map(digest).or(self.context.credentials.token);
-            self.authorized = Some(close_on_error(self.context.authorize_call(super::CALL, false).await, socket).await?);
+            self.authorized = Some(
+                close_on_error(
+                    self.context.authorize_call(super::CALL, false).await,
+                    socket,
+                )
+                .await?,
+            );
         }
         Ok(())
     }
 
     /// Authorizes the socket again, and returns its current caller.
-    pub(super) async fn reauthorize(&self, socket: &mut LiveSocket) -> Result<Option<Caller>, Disconnected> {
-        close_on_error(self.authorized.as_ref().map(AuthorizedCall::reauthorize).transpose(), socket).await
+    pub(super) async fn reauthorize(
+        &self,
+        socket: &mut LiveSocket,
+    ) -> Result<Option<Caller>, Disconnected> {
+        close_on_error(
+            self.authorized
+                .as_ref()
+                .map(AuthorizedCall::reauthorize)
+                .transpose(),
+            socket,
+        )
+        .await
     }
 }
 
@@ -52,7 +91,10 @@ async fn receive_token(socket: &mut LiveSocket) -> Result<Option<String>, Discon
     loop {
         match socket.websocket.recv().await {
             Some(Ok(Message::Binary(bytes))) => {
-                let Some(v1::live_request::Kind::Token(token)) = v1::LiveRequest::decode(bytes).map_err(|_| Disconnected)?.kind else {
+                let Some(v1::live_request::Kind::Token(token)) = v1::LiveRequest::decode(bytes)
+                    .map_err(|_| Disconnected)?
+                    .kind
+                else {
                     return Ok(None);
                 };
                 return Ok(Some(token));
@@ -64,11 +106,16 @@ async fn receive_token(socket: &mut LiveSocket) -> Result<Option<String>, Discon
 }
 
 /// On an error, sends it as the socket's last message and closes the socket.
-async fn close_on_error<T>(result: Result<T, ApiError>, socket: &mut LiveSocket) -> Result<T, Disconnected> {
+async fn close_on_error<T>(
+    result: Result<T, ApiError>,
+    socket: &mut LiveSocket,
+) -> Result<T, Disconnected> {
     match result {
         Ok(value) => Ok(value),
         Err(error) => {
-            socket.send(encode_response(Kind::Refused(error.to_wire()))).await?;
+            socket
+                .send(encode_response(Kind::Refused(error.to_wire())))
+                .await?;
             socket.close().await;
             Err(Disconnected)
         }

@@ -1,4 +1,5 @@
-//! One subscription of a live socket: a set of tags with its own update rate. The client gets a snapshot first, and then the changes.
+//! One subscription of a live socket: a set of tags with its own update rate. The client gets a
+//! snapshot first, and then the changes.
 
 use super::socket::encode_response;
 use crate::http::read_only::ReadOnlyApi;
@@ -14,8 +15,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Minimum interval between snapshots. The configuration, owners and setpoints may change with every log entry, and not every change needs
-/// its own snapshot.
+/// Minimum interval between snapshots. The configuration, owners and setpoints may change with
+/// every log entry, and not every change needs its own snapshot.
 const SNAPSHOT_INTERVAL_MIN: Duration = Duration::from_millis(500);
 /// Field `frame` of `LiveResponse`.
 const FRAME_FIELD: u32 = 3;
@@ -43,7 +44,13 @@ impl TagFilter {
     pub(super) fn new(request: v1::LiveChoice) -> Option<Self> {
         tags::selectors(&request.selectors).ok()?;
         let interval = tags::rate_interval(request.rate_hz_max).ok()?;
-        Some(Self { request, generation: 0, feed: None, interval, unsent: VecDeque::new() })
+        Some(Self {
+            request,
+            generation: 0,
+            feed: None,
+            interval,
+            unsent: VecDeque::new(),
+        })
     }
 
     /// Checks whether this filter was created from an identical request.
@@ -61,19 +68,34 @@ impl TagFilter {
         self.feed.as_mut().map(|feed| &mut feed.watcher)
     }
 
-    /// Fetches new messages if the queue is empty. While messages are still queued, newer samples replace older ones that have not been
-    /// fetched.
-    pub(super) fn refill(&mut self, term: u64, generation: &mut u32, api: &ReadOnlyApi, in_parts: bool) {
+    /// Fetches new messages if the queue is empty. While messages are still queued, newer samples
+    /// replace older ones that have not been fetched.
+    pub(super) fn refill(
+        &mut self,
+        term: u64,
+        generation: &mut u32,
+        api: &ReadOnlyApi,
+        in_parts: bool,
+    ) {
         if self.unsent.is_empty() {
             let snapshot = self.snapshot(term, generation, api, in_parts);
-            self.unsent =
-                snapshot.into_iter().map(|message| encode_response(api.redact_message(message))).chain(self.frames(term)).collect();
+            self.unsent = snapshot
+                .into_iter()
+                .map(|message| encode_response(api.redact_message(message)))
+                .chain(self.frames(term))
+                .collect();
         }
     }
 
-    /// Returns a snapshot if none was sent yet or the set of tags has changed, and otherwise the metadata changes. `generation` counts the
-    /// snapshots of all filters of the socket.
-    fn snapshot(&mut self, term: u64, generation: &mut u32, api: &ReadOnlyApi, in_parts: bool) -> Vec<Kind> {
+    /// Returns a snapshot if none was sent yet or the set of tags has changed, and otherwise the
+    /// metadata changes. `generation` counts the snapshots of all filters of the socket.
+    fn snapshot(
+        &mut self,
+        term: u64,
+        generation: &mut u32,
+        api: &ReadOnlyApi,
+        in_parts: bool,
+    ) -> Vec<Kind> {
         self.feed.take_if(|feed| feed.watcher.is_closed());
         if let Some(feed) = &mut self.feed {
             if feed.metadata_sent.elapsed() < SNAPSHOT_INTERVAL_MIN {
@@ -93,26 +115,49 @@ impl TagFilter {
             None => api.watch_tags(&self.request),
         };
         // This cannot fail, because the filter was validated when it was created.
-        let Ok(mut watcher) = watcher else { return vec![] };
+        let Ok(mut watcher) = watcher else {
+            return vec![];
+        };
         let (position, tags) = watcher.snapshot();
         *generation += 1;
         self.generation = *generation;
-        self.feed = Some(Feed { watcher, position, metadata_sent: Instant::now() });
-        let header = v1::LiveSnapshot { term, generation: self.generation, name: self.request.name.clone(), ..Default::default() };
+        self.feed = Some(Feed {
+            watcher,
+            position,
+            metadata_sent: Instant::now(),
+        });
+        let header = v1::LiveSnapshot {
+            term,
+            generation: self.generation,
+            name: self.request.name.clone(),
+            ..Default::default()
+        };
         parts::snapshot(&header, tags, in_parts)
     }
 
     /// Returns the new samples as encoded messages.
     fn frames(&mut self, term: u64) -> Vec<Bytes> {
-        let Some(feed) = &mut self.feed else { return vec![] };
-        let Some(WatchUpdate { messages, skipped }) = feed.watcher.columns(&feed.position) else { return vec![] };
-        let per_client = v1::LiveFrame { term, generation: self.generation, skipped, ..Default::default() };
-        messages.iter().map(|columns| encode_frame(&per_client, columns)).collect()
+        let Some(feed) = &mut self.feed else {
+            return vec![];
+        };
+        let Some(WatchUpdate { messages, skipped }) = feed.watcher.columns(&feed.position) else {
+            return vec![];
+        };
+        let per_client = v1::LiveFrame {
+            term,
+            generation: self.generation,
+            skipped,
+            ..Default::default()
+        };
+        messages
+            .iter()
+            .map(|columns| encode_frame(&per_client, columns))
+            .collect()
     }
 }
 
-/// Builds a frame from the per-client fields and the columns that all clients share. Both are encoded fields of the same protobuf message,
-/// so concatenating them merges them.
+/// Builds a frame from the per-client fields and the columns that all clients share. Both are
+/// encoded fields of the same protobuf message, so concatenating them merges them.
 fn encode_frame(per_client: &v1::LiveFrame, columns: &Bytes) -> Bytes {
     let per_client = per_client.encode_to_vec();
     let length = per_client.len() + columns.len();
@@ -131,11 +176,28 @@ mod tests {
 
     #[test]
     fn frame_merges_per_client_fields_with_shared_columns() {
-        let per_client = v1::LiveFrame { term: 3, generation: 7, skipped: 300, ..Default::default() };
+        let per_client = v1::LiveFrame {
+            term: 3,
+            generation: 7,
+            skipped: 300,
+            ..Default::default()
+        };
         let ids: Vec<u32> = (0..500).collect();
-        let columns = v1::LiveFrame { base_unix_ms: 5, values: vec![1.5; ids.len()], ids, ..Default::default() };
-        let merged = v1::LiveFrame { term: 3, generation: 7, skipped: 300, ..columns.clone() };
-        let sent = v1::LiveResponse::decode(encode_frame(&per_client, &columns.encode_to_vec().into())).expect("a message");
+        let columns = v1::LiveFrame {
+            base_unix_ms: 5,
+            values: vec![1.5; ids.len()],
+            ids,
+            ..Default::default()
+        };
+        let merged = v1::LiveFrame {
+            term: 3,
+            generation: 7,
+            skipped: 300,
+            ..columns.clone()
+        };
+        let sent =
+            v1::LiveResponse::decode(encode_frame(&per_client, &columns.encode_to_vec().into()))
+                .expect("a message");
         assert_eq!(sent.kind, Some(Kind::Frame(merged)));
     }
 }

@@ -1,18 +1,22 @@
 //! Flow control for a live socket. Does no I/O.
 //!
-//! Bytes written to a socket wait in kernels, proxies and the browser, where newer data cannot overtake them. The client therefore
-//! acknowledges what it has received, and the bytes in flight are limited to what it acknowledged in the last half second. On a fast link
-//! the window doubles with each round trip. On a slow link it stays constant.
+//! Bytes written to a socket wait in kernels, proxies and the browser, where newer data cannot
+//! overtake them. The client therefore acknowledges what it has received, and the bytes in flight
+//! are limited to what it acknowledged in the last half second. On a fast link the window doubles
+//! with each round trip. On a slow link it stays constant.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a message may be queued behind others. This exceeds the round trip of a high-latency link, so such a link is fully used.
+/// How long a message may be queued behind others. This exceeds the round trip of a high-latency
+/// link, so such a link is fully used.
 const QUEUE_DELAY_MAX: Duration = Duration::from_millis(500);
-/// The minimum window. It exceeds the 16 kB after which a client must acknowledge, and equals 0.3 s at 0.6 Mbit/s.
+/// The minimum window. It exceeds the 16 kB after which a client must acknowledge, and equals 0.3 s
+/// at 0.6 Mbit/s.
 const BYTES_MIN: u64 = 24 << 10;
-/// Acknowledgements that are remembered. At 16 kB each they allow a window of 4 MB, which is two snapshots of 10,000 tags.
+/// Acknowledgements that are remembered. At 16 kB each they allow a window of 4 MB, which is two
+/// snapshots of 10,000 tags.
 const ACKS_MAX: usize = 256;
 
 #[derive(Default)]
@@ -37,7 +41,12 @@ impl SendWindow {
     }
 
     pub(super) fn has_room(&self, now: Instant) -> bool {
-        let recent: u64 = self.recent_acks.iter().take_while(|(at, _)| now - *at < QUEUE_DELAY_MAX).map(|(_, bytes)| bytes).sum();
+        let recent: u64 = self
+            .recent_acks
+            .iter()
+            .take_while(|(at, _)| now - *at < QUEUE_DELAY_MAX)
+            .map(|(_, bytes)| bytes)
+            .sum();
         self.sent - self.acked < recent.max(BYTES_MIN)
     }
 }
@@ -46,7 +55,8 @@ impl SendWindow {
 mod tests {
     use super::*;
 
-    /// Simulates sending 20 kB parts for a minute. Returns the link utilization in percent, and the longest wait of a part in ms.
+    /// Simulates sending 20 kB parts for a minute. Returns the link utilization in percent, and the
+    /// longest wait of a part in ms.
     fn simulate_link(bytes_per_ms: u64, round_trip_ms: u64) -> (u64, u64) {
         const PART: u64 = 20_000;
         let mut window = SendWindow::default();
@@ -74,7 +84,10 @@ mod tests {
     fn slow_and_high_latency_links_are_fully_used_with_short_queues() {
         for (bytes_per_ms, round_trip_ms) in [(75, 40), (500, 40), (2_500, 200)] {
             let (percent, longest_ms) = simulate_link(bytes_per_ms, round_trip_ms);
-            assert!(percent >= 90 && longest_ms <= 800, "{bytes_per_ms} kB/s: {percent} %, {longest_ms} ms");
+            assert!(
+                percent >= 90 && longest_ms <= 800,
+                "{bytes_per_ms} kB/s: {percent} %, {longest_ms} ms"
+            );
         }
     }
 

@@ -1,9 +1,13 @@
-//! The current wording of every message. To reword a message, edit its template here. No stored byte depends on it.
+//! The current wording of every message. To reword a message, edit its template here. No stored
+//! byte depends on it.
 //!
-//! An id and its parameters never change, and an id is never removed, because audit archives keep it. `make fix` adds new ids to
-//! `pinned.txt`.
+//! An id and its parameters never change, and an id is never removed, because audit archives keep
+//! it. `make fix` adds new ids to `pinned.txt`.
 
-#![expect(non_upper_case_globals, reason = "the constants are spelled like the stored ids")]
+#![expect(
+    non_upper_case_globals,
+    reason = "the constants are spelled like the stored ids"
+)]
 
 use super::Entry;
 
@@ -32,5 +36,8 @@ pub use state::*;
 
 /// Returns the current template of every id.
 pub fn entries() -> impl Iterator<Item = Entry<'static>> {
-    [expression::ENTRIES, site::ENTRIES, state::ENTRIES].into_iter().flatten().copied()
+    [expression::ENTRIES, site::ENTRIES, state::ENTRIES]
+        .into_iter()
+        .flatten()
+        .copied()
 }

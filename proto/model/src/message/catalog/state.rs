@@ -1,4 +1,5 @@
-//! The messages of the state machine: rejections, audit details, and the texts of alarms and notifications.
+//! The messages of the state machine: rejections, audit details, and the texts of alarms and
+//! notifications.
 
 messages! {
     // access

@@ -35,8 +35,22 @@ impl Findings {
     }
 
     fn add(&mut self, severity: Severity, keys: &[&str], message: Message, remedy: Message) {
-        let path = self.path.iter().cloned().chain(keys.iter().filter(|k| !k.is_empty()).map(|k| (*k).to_owned())).collect();
-        self.problems.push(Problem { severity, path, message, remedy });
+        let path = self
+            .path
+            .iter()
+            .cloned()
+            .chain(
+                keys.iter()
+                    .filter(|k| !k.is_empty())
+                    .map(|k| (*k).to_owned()),
+            )
+            .collect();
+        self.problems.push(Problem {
+            severity,
+            path,
+            message,
+            remedy,
+        });
     }
 
     /// Adds an error about a key.
@@ -52,27 +66,54 @@ impl Findings {
     /// Checks the length of a text.
     pub(super) fn check_text_len(&mut self, key: &str, subkey: &str, text: &str) {
         if text.len() > TEXT_LEN_MAX {
-            self.error(&[key, subkey], msg!(too_many_bytes, text.len(), TEXT_LEN_MAX), msg!(shorten_text));
+            self.error(
+                &[key, subkey],
+                msg!(too_many_bytes, text.len(), TEXT_LEN_MAX),
+                msg!(shorten_text),
+            );
         }
     }
 
     /// Checks that an optional duration is within `range`.
-    pub(super) fn check_duration(&mut self, keys: &[&str], time: Option<Duration>, range: RangeInclusive<Duration>) {
+    pub(super) fn check_duration(
+        &mut self,
+        keys: &[&str],
+        time: Option<Duration>,
+        range: RangeInclusive<Duration>,
+    ) {
         if let Some(time) = time.filter(|time| !range.contains(time)) {
-            self.error(keys, msg!(not_between, time, range.start(), range.end()), msg!(choose_time_in_range));
+            self.error(
+                keys,
+                msg!(not_between, time, range.start(), range.end()),
+                msg!(choose_time_in_range),
+            );
         }
     }
 
-    /// Checks the keys that configure reading or writing a tag. Each key has a flag that is true if the key is set. If the tag has this
-    /// access, the first key is required. Otherwise none of the keys may be set.
-    pub(super) fn check_access_keys(&mut self, (verb, has_access): (&str, bool), keys: &[(&str, bool)], example: &str) {
+    /// Checks the keys that configure reading or writing a tag. Each key has a flag that is true if
+    /// the key is set. If the tag has this access, the first key is required. Otherwise none of the
+    /// keys may be set.
+    pub(super) fn check_access_keys(
+        &mut self,
+        (verb, has_access): (&str, bool),
+        keys: &[(&str, bool)],
+        example: &str,
+    ) {
         match keys {
             [(key, false), ..] if has_access => {
-                self.error(&[key], msg!(missing_for_access, verb), msg!(add_key_or_correct_access, key, example));
+                self.error(
+                    &[key],
+                    msg!(missing_for_access, verb),
+                    msg!(add_key_or_correct_access, key, example),
+                );
             }
             _ => {
                 if let Some((key, _)) = keys.iter().find(|(_, is_given)| *is_given && !has_access) {
-                    self.error(&[key], msg!(key_without_access, verb), msg!(set_access_or_remove_key));
+                    self.error(
+                        &[key],
+                        msg!(key_without_access, verb),
+                        msg!(set_access_or_remove_key),
+                    );
                 }
             }
         }
@@ -82,7 +123,11 @@ impl Findings {
     pub(super) fn check_unique<T: Ord + std::fmt::Display>(&mut self, key: &str, items: &[T]) {
         let mut seen = BTreeSet::new();
         if let Some(duplicate) = items.iter().find(|item| !seen.insert(*item)) {
-            self.error(&[key], msg!(named_twice, duplicate.to_string()), msg!(name_it_once));
+            self.error(
+                &[key],
+                msg!(named_twice, duplicate.to_string()),
+                msg!(name_it_once),
+            );
         }
     }
 }

@@ -1,15 +1,19 @@
-//! Validates the commands for instruments with a line-based protocol. Patterns are validated by the code that compiles them.
+//! Validates the commands for instruments with a line-based protocol. Patterns are validated by the
+//! code that compiles them.
 
 use super::Findings;
 use crate::msg;
 use crate::site::{DeviceSpec, LineSource, TagSpec};
 use std::time::Duration;
 
-/// Maximum pause after a write. All devices at the address wait during the pause, so use `verify` for longer settling times.
+/// Maximum pause after a write. All devices at the address wait during the pause, so use `verify`
+/// for longer settling times.
 pub(crate) const SETTLE_MAX: Duration = Duration::from_secs(30);
-/// Maximum pause between messages. Manuals ask for up to a second, and every request to the address waits for the pause.
+/// Maximum pause between messages. Manuals ask for up to a second, and every request to the address
+/// waits for the pause.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Maximum length of a terminator. It is twice the combined length of a carriage return, a line feed and a two-character prompt.
+/// Maximum length of a terminator. It is twice the combined length of a carriage return, a line
+/// feed and a two-character prompt.
 const END_LEN_MAX: usize = 8;
 /// Maximum number of commands on connect. Each may take a full timeout and delay a takeover.
 const START_MAX: usize = 32;
@@ -20,25 +24,45 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
     findings.within(&["line"], |findings| {
         let lacks_end = options.receive_end.is_empty() && options.silence.is_none();
         if lacks_end || options.receive_end.len().max(options.send_end.len()) > END_LEN_MAX {
-            findings.error(&["ends"], msg!(invalid_terminator, END_LEN_MAX), msg!(example_terminator));
+            findings.error(
+                &["ends"],
+                msg!(invalid_terminator, END_LEN_MAX),
+                msg!(example_terminator),
+            );
         }
         if options.silence.is_some() && !options.receive_end.is_empty() {
-            findings.error(&["silence"], msg!(silence_with_terminator), msg!(remove_or_clear_ends));
+            findings.error(
+                &["silence"],
+                msg!(silence_with_terminator),
+                msg!(remove_or_clear_ends),
+            );
         }
-        findings.check_duration(&["silence"], options.silence, Duration::from_millis(1)..=device.timeout);
+        findings.check_duration(
+            &["silence"],
+            options.silence,
+            Duration::from_millis(1)..=device.timeout,
+        );
         findings.check_duration(&["pause"], Some(options.pause), Duration::ZERO..=PAUSE_MAX);
         if let Some(checksum) = &options.checksum {
             findings.check_text_len("checksum", "algorithm", &checksum.algorithm);
             findings.check_text_len("checksum", "separator", &checksum.separator);
         }
-        for (key, exchange) in [("identify", &options.identify), ("errors", &options.errors), ("lock", &options.lock)] {
+        for (key, exchange) in [
+            ("identify", &options.identify),
+            ("errors", &options.errors),
+            ("lock", &options.lock),
+        ] {
             if let Some(exchange) = exchange {
                 check_line(findings, device, key, &exchange.ask);
                 findings.check_text_len(key, "", &exchange.expect);
             }
         }
         findings.check_text_len("reply", "", options.reply.as_deref().unwrap_or_default());
-        findings.check_duration(&["settle"], Some(options.settle), Duration::ZERO..=SETTLE_MAX);
+        findings.check_duration(
+            &["settle"],
+            Some(options.settle),
+            Duration::ZERO..=SETTLE_MAX,
+        );
         if options.start.len() > START_MAX {
             findings.error(
                 &["start"],
@@ -46,15 +70,34 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
                 msg!(keep_only_lines_that_each_connection_needs),
             );
         }
-        for (key, line) in options.start.iter().map(|line| ("start", line)).chain(options.select.iter().map(|line| ("select", line))) {
+        for (key, line) in options
+            .start
+            .iter()
+            .map(|line| ("start", line))
+            .chain(options.select.iter().map(|line| ("select", line)))
+        {
             check_line(findings, device, key, line);
         }
     });
 }
 
 /// Validates one tag's commands and patterns.
-pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, source: &LineSource) {
-    let LineSource { ask, write, writes_label, field, parse, status, reply, example } = source;
+pub(super) fn check_tag(
+    findings: &mut Findings,
+    device: &DeviceSpec,
+    tag: &TagSpec,
+    source: &LineSource,
+) {
+    let LineSource {
+        ask,
+        write,
+        writes_label,
+        field,
+        parse,
+        status,
+        reply,
+        example,
+    } = source;
     let reading = [
         ("ask", ask.is_some()),
         ("field", field.is_some()),
@@ -62,7 +105,11 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
         ("example", example.is_some()),
         ("status", status.is_some()),
     ];
-    findings.check_access_keys(("read", tag.access.is_readable()), &reading, "\"MEAS:VOLT?\"");
+    findings.check_access_keys(
+        ("read", tag.access.is_readable()),
+        &reading,
+        "\"MEAS:VOLT?\"",
+    );
     findings.check_access_keys(
         ("written", tag.access.is_writable()),
         &[("write", write.is_some()), ("reply", reply.is_some())],
@@ -79,38 +126,73 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
     if let Some(status) = status {
         findings.check_text_len("status", "ok", &status.ok);
         if status.field == 0 {
-            findings.error(&["status", "field"], msg!(fields_are_counted_from_1), msg!(write_1_for_first));
+            findings.error(
+                &["status", "field"],
+                msg!(fields_are_counted_from_1),
+                msg!(write_1_for_first),
+            );
         }
     }
     let has_label = *writes_label && write.as_ref().is_some_and(|line| line.contains("{label}"));
     if has_label && tag.labels.is_empty() {
-        findings.error(&["write"], msg!(label_placeholder_without_labels), msg!(add_labels_or_use_value));
+        findings.error(
+            &["write"],
+            msg!(label_placeholder_without_labels),
+            msg!(add_labels_or_use_value),
+        );
     }
-    if tag.action.is_none() && !has_label && write.as_ref().is_some_and(|line| !line.contains("{value")) {
-        findings.error(&["write"], msg!(write_has_no_value), msg!(add_value_placeholder));
+    if tag.action.is_none()
+        && !has_label
+        && write.as_ref().is_some_and(|line| !line.contains("{value"))
+    {
+        findings.error(
+            &["write"],
+            msg!(write_has_no_value),
+            msg!(add_value_placeholder),
+        );
     }
     let options = &device.line;
-    let is_confirmed =
-        reply.is_some() || options.reply.is_some() || options.errors.is_some() || options.identify.is_some() || options.enquiry;
-    if write.is_some() && tag.action.is_none() && !is_confirmed && !tag.access.is_readable() && tag.verify.is_none() {
-        findings.error(&["write"], msg!(setpoint_unconfirmed), msg!(add_confirmation));
+    let is_confirmed = reply.is_some()
+        || options.reply.is_some()
+        || options.errors.is_some()
+        || options.identify.is_some()
+        || options.enquiry;
+    if write.is_some()
+        && tag.action.is_none()
+        && !is_confirmed
+        && !tag.access.is_readable()
+        && tag.verify.is_none()
+    {
+        findings.error(
+            &["write"],
+            msg!(setpoint_unconfirmed),
+            msg!(add_confirmation),
+        );
     }
     if *field == Some(0) {
-        findings.error(&["field"], msg!(fields_are_counted_from_1), msg!(write_1_for_first));
+        findings.error(
+            &["field"],
+            msg!(fields_are_counted_from_1),
+            msg!(write_1_for_first),
+        );
     }
     if field.is_some() && parse.is_some() {
         findings.error(&["parse"], msg!(parse_with_field), msg!(keep_one_of_them));
     }
 }
 
-/// Checks that a command is exactly one line. Two lines could get two responses, and the second would be mistaken for the response to the
-/// next query.
+/// Checks that a command is exactly one line. Two lines could get two responses, and the second
+/// would be mistaken for the response to the next query.
 fn check_line(findings: &mut Findings, device: &DeviceSpec, key: &str, line: &str) {
     findings.check_text_len(key, "", line);
     let end = &device.line.send_end;
     if line.is_empty() {
         findings.error(&[key], msg!(is_empty), msg!(write_line_as_in_device_manual));
     } else if !end.is_empty() && line.contains(end) {
-        findings.error(&[key], msg!(contains_terminator, format!("{end:?}")), msg!(write_one_line));
+        findings.error(
+            &[key],
+            msg!(contains_terminator, format!("{end:?}")),
+            msg!(write_one_line),
+        );
     }
 }

@@ -19,16 +19,44 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
     }
 }
 
-fn check_alive(findings: &mut Findings, device: &DeviceSpec, Alive { tag: name, equals, changes_within }: &Alive) {
-    let Some(tag) = device.tags.get(name).filter(|tag| tag.access.is_readable() && !tag.on_request && tag.array.is_none()) else {
-        return findings.error(&["tag"], msg!(unknown_alive_tag, name), msg!(name_alive_tag));
+fn check_alive(
+    findings: &mut Findings,
+    device: &DeviceSpec,
+    Alive {
+        tag: name,
+        equals,
+        changes_within,
+    }: &Alive,
+) {
+    let Some(tag) = device
+        .tags
+        .get(name)
+        .filter(|tag| tag.access.is_readable() && !tag.on_request && tag.array.is_none())
+    else {
+        return findings.error(
+            &["tag"],
+            msg!(unknown_alive_tag, name),
+            msg!(name_alive_tag),
+        );
     };
-    if device.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.tag == *name) {
-        findings.error(&["tag"], msg!(alive_tag_is_heartbeat, name), msg!(name_tag_that_device_itself_sets));
+    if device
+        .heartbeat
+        .as_ref()
+        .is_some_and(|heartbeat| heartbeat.tag == *name)
+    {
+        findings.error(
+            &["tag"],
+            msg!(alive_tag_is_heartbeat, name),
+            msg!(name_tag_that_device_itself_sets),
+        );
     }
     findings.check_duration(&["changes_within"], *changes_within, POLL_MIN..=AGE_MAX);
     match (equals, changes_within) {
-        (Some(_), Some(_)) => findings.error(&[], msg!(equals_with_changes_within), msg!(keep_one_of_them)),
+        (Some(_), Some(_)) => findings.error(
+            &[],
+            msg!(equals_with_changes_within),
+            msg!(keep_one_of_them),
+        ),
         (None, None) if tag.value_type != ValueType::Bool => {
             let remedy = msg!(example_alive, name);
             findings.error(&[], msg!(not_a_bool, name), remedy);
@@ -39,7 +67,11 @@ fn check_alive(findings: &mut Findings, device: &DeviceSpec, Alive { tag: name, 
             }
         }
         (None, Some(within)) if *within < device.poll_interval(tag).saturating_mul(2) => {
-            findings.error(&["changes_within"], msg!(is_shorter_than_two_polls, name), msg!(lengthen_or_poll_faster));
+            findings.error(
+                &["changes_within"],
+                msg!(is_shorter_than_two_polls, name),
+                msg!(lengthen_or_poll_faster),
+            );
         }
         (None, _) => {}
     }

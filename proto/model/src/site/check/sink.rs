@@ -37,7 +37,11 @@ pub(super) fn check(findings: &mut Findings, site: &SiteSpec) {
             check_sink(f, name.as_str(), sink);
             let stream = (&sink.nats, sink.stream(name.as_str()));
             if !sink.nats.is_empty() && streams.contains(&stream) {
-                f.error(&["stream"], msg!(duplicate_stream, stream.1), msg!(give_each_stream_of_its_own));
+                f.error(
+                    &["stream"],
+                    msg!(duplicate_stream, stream.1),
+                    msg!(give_each_stream_of_its_own),
+                );
             }
             streams.insert(stream);
         });
@@ -50,7 +54,11 @@ fn check_sink(findings: &mut Findings, name: &str, sink: &SinkSpec) {
             let remedy = msg!(add_sink_destination);
             findings.error(&[], msg!(has_no_destination), remedy);
         }
-        (false, false) => findings.error(&["nats"], msg!(nats_with_postgres), msg!(declare_sink_for_each)),
+        (false, false) => findings.error(
+            &["nats"],
+            msg!(nats_with_postgres),
+            msg!(declare_sink_for_each),
+        ),
         (false, true) => {
             check_url(findings, &POSTGRES, &sink.postgres);
             for (key, text) in [("stream", &sink.stream), ("subject", &sink.subject)] {
@@ -60,7 +68,9 @@ fn check_sink(findings: &mut Findings, name: &str, sink: &SinkSpec) {
             }
         }
         (true, false) => {
-            sink.nats.split(',').for_each(|server| check_url(findings, &NATS, server));
+            sink.nats
+                .split(',')
+                .for_each(|server| check_url(findings, &NATS, server));
             check_stream(findings, name, sink);
         }
     }
@@ -71,7 +81,11 @@ fn check_sink(findings: &mut Findings, name: &str, sink: &SinkSpec) {
 pub(super) fn check_globs(findings: &mut Findings, globs: &[String]) {
     for glob in globs {
         if let Err(reason) = Selector::parse(glob) {
-            findings.error(&["tags"], joined!(format!("{glob:?}: "), reason), msg!(example_selector));
+            findings.error(
+                &["tags"],
+                joined!(format!("{glob:?}: "), reason),
+                msg!(example_selector),
+            );
         }
     }
     findings.check_unique("tags", globs);
@@ -79,28 +93,62 @@ pub(super) fn check_globs(findings: &mut Findings, globs: &[String]) {
 
 fn check_url(findings: &mut Findings, kind: &ServerKind, url: &str) {
     findings.check_text_len(kind.key, "", url);
-    let rest = kind.schemes.iter().find_map(|scheme| url.strip_prefix(scheme));
-    let Some(rest) = rest.filter(|rest| !rest.is_empty() && rest.chars().all(|c| c.is_ascii_graphic())) else {
-        findings.error(&[kind.key], (kind.invalid_url)(format!("{url:?}")), (kind.example)());
+    let rest = kind
+        .schemes
+        .iter()
+        .find_map(|scheme| url.strip_prefix(scheme));
+    let Some(rest) =
+        rest.filter(|rest| !rest.is_empty() && rest.chars().all(|c| c.is_ascii_graphic()))
+    else {
+        findings.error(
+            &[kind.key],
+            (kind.invalid_url)(format!("{url:?}")),
+            (kind.example)(),
+        );
         return;
     };
-    let user = rest.split('/').next().and_then(|authority| authority.rsplit_once('@')).map_or("", |(user, _)| user);
+    let user = rest
+        .split('/')
+        .next()
+        .and_then(|authority| authority.rsplit_once('@'))
+        .map_or("", |(user, _)| user);
     if user.contains(':') || rest.contains("password=") {
-        findings.error(&[kind.key], msg!(url_contains_password), (kind.password_remedy)());
+        findings.error(
+            &[kind.key],
+            msg!(url_contains_password),
+            (kind.password_remedy)(),
+        );
     }
 }
 
-/// Checks that the stream name is valid in NATS, and that the subject prefix is not reserved and has no wildcards.
+/// Checks that the stream name is valid in NATS, and that the subject prefix is not reserved and
+/// has no wildcards.
 fn check_stream(findings: &mut Findings, name: &str, sink: &SinkSpec) {
     let stream = sink.stream(name);
-    if !stream.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-') {
-        findings.error(&["stream"], msg!(invalid_stream_name, format!("{stream:?}")), msg!(example_stream));
+    if !stream
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-')
+    {
+        findings.error(
+            &["stream"],
+            msg!(invalid_stream_name, format!("{stream:?}")),
+            msg!(example_stream),
+        );
         return;
     }
     let subject = sink.subject(name);
-    let is_token = |token: &str| !token.is_empty() && token.chars().all(|c| c.is_ascii_graphic() && c != '*' && c != '>');
+    let is_token = |token: &str| {
+        !token.is_empty()
+            && token
+                .chars()
+                .all(|c| c.is_ascii_graphic() && c != '*' && c != '>')
+    };
     if subject.starts_with(['$', '_']) || !subject.split('.').all(is_token) {
-        findings.error(&["subject"], msg!(invalid_subject_prefix, format!("{subject:?}")), msg!(example_subject));
+        findings.error(
+            &["subject"],
+            msg!(invalid_subject_prefix, format!("{subject:?}")),
+            msg!(example_subject),
+        );
     }
     findings.check_text_len("subject", "", subject);
 }
@@ -112,18 +160,41 @@ mod tests {
 
     fn problems(sinks: &[SinkSpec]) -> Vec<String> {
         let name = |at: usize| Name::new(&format!("archive{at}")).expect("a name");
-        let sinks = sinks.iter().enumerate().map(|(at, sink)| (name(at), sink.clone())).collect();
+        let sinks = sinks
+            .iter()
+            .enumerate()
+            .map(|(at, sink)| (name(at), sink.clone()))
+            .collect();
         let mut findings = Findings::default();
-        check(&mut findings, &SiteSpec { sinks, ..SiteSpec::default() });
-        findings.into_problems().iter().map(ToString::to_string).collect()
+        check(
+            &mut findings,
+            &SiteSpec {
+                sinks,
+                ..SiteSpec::default()
+            },
+        );
+        findings
+            .into_problems()
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     fn postgres(url: &str, tags: &[&str]) -> SinkSpec {
-        SinkSpec { postgres: url.into(), tags: tags.iter().map(|tag| (*tag).to_owned()).collect(), ..SinkSpec::default() }
+        SinkSpec {
+            postgres: url.into(),
+            tags: tags.iter().map(|tag| (*tag).to_owned()).collect(),
+            ..SinkSpec::default()
+        }
     }
 
     fn nats(url: &str, stream: &str, subject: &str) -> SinkSpec {
-        SinkSpec { nats: url.into(), stream: stream.into(), subject: subject.into(), ..SinkSpec::default() }
+        SinkSpec {
+            nats: url.into(),
+            stream: stream.into(),
+            subject: subject.into(),
+            ..SinkSpec::default()
+        }
     }
 
     #[test]
@@ -136,31 +207,82 @@ mod tests {
         ];
         assert_eq!(problems(&good), [""; 0]);
         for (sink, expected) in [
-            (postgres("db.example.org", &[]), "postgres: \"db.example.org\" is not a PostgreSQL URL"),
+            (
+                postgres("db.example.org", &[]),
+                "postgres: \"db.example.org\" is not a PostgreSQL URL",
+            ),
             (postgres("postgresql://a b", &[]), "is not a PostgreSQL URL"),
-            (postgres("postgresql://lab:secret@db/history", &[]), "contains a password"),
-            (postgres("postgresql://db/history?user=lab&password=x", &[]), "contains a password"),
-            (postgres("postgresql://db/history", &["cryo//t"]), "sinks.archive0.tags"),
-            (SinkSpec { stream: "S".into(), ..postgres("postgresql://db/history", &[]) }, "stream: does not apply to a database"),
+            (
+                postgres("postgresql://lab:secret@db/history", &[]),
+                "contains a password",
+            ),
+            (
+                postgres("postgresql://db/history?user=lab&password=x", &[]),
+                "contains a password",
+            ),
+            (
+                postgres("postgresql://db/history", &["cryo//t"]),
+                "sinks.archive0.tags",
+            ),
+            (
+                SinkSpec {
+                    stream: "S".into(),
+                    ..postgres("postgresql://db/history", &[])
+                },
+                "stream: does not apply to a database",
+            ),
             (SinkSpec::default(), "sinks.archive0: has no destination"),
-            (SinkSpec { nats: "nats://a".into(), ..postgres("postgresql://db/history", &[]) }, "cannot be combined with postgres"),
-            (nats("http://a", "", ""), "nats: \"http://a\" is not a NATS URL"),
+            (
+                SinkSpec {
+                    nats: "nats://a".into(),
+                    ..postgres("postgresql://db/history", &[])
+                },
+                "cannot be combined with postgres",
+            ),
+            (
+                nats("http://a", "", ""),
+                "nats: \"http://a\" is not a NATS URL",
+            ),
             (nats("nats://a,", "", ""), "nats: \"\" is not a NATS URL"),
             (nats("nats://", "", ""), "is not a NATS URL"),
             (nats("nats://lab:secret@a", "", ""), "nats_password_file"),
-            (nats("nats://a", "lab.history", ""), "stream: \"lab.history\" is not a valid stream name"),
-            (nats("nats://a", "", "lab.>"), "subject: \"lab.>\" is not a valid subject prefix"),
-            (nats("nats://a", "", "lab..history"), "is not a valid subject prefix"),
-            (nats("nats://a", "", "$JS.history"), "is not a valid subject prefix"),
+            (
+                nats("nats://a", "lab.history", ""),
+                "stream: \"lab.history\" is not a valid stream name",
+            ),
+            (
+                nats("nats://a", "", "lab.>"),
+                "subject: \"lab.>\" is not a valid subject prefix",
+            ),
+            (
+                nats("nats://a", "", "lab..history"),
+                "is not a valid subject prefix",
+            ),
+            (
+                nats("nats://a", "", "$JS.history"),
+                "is not a valid subject prefix",
+            ),
         ] {
             let messages = problems(std::slice::from_ref(&sink));
-            assert!(messages.len() == 1 && messages[0].contains(expected), "{sink:?}: {messages:?}");
+            assert!(
+                messages.len() == 1 && messages[0].contains(expected),
+                "{sink:?}: {messages:?}"
+            );
         }
     }
 
     #[test]
     fn two_sinks_cannot_share_a_stream() {
-        let messages = problems(&[nats("nats://a", "HISTORY", ""), nats("nats://a", "HISTORY", "b"), nats("nats://b", "HISTORY", "")]);
-        assert_eq!(messages, ["sinks.archive1.stream: another sink writes to HISTORY, too; give each a stream of its own"]);
+        let messages = problems(&[
+            nats("nats://a", "HISTORY", ""),
+            nats("nats://a", "HISTORY", "b"),
+            nats("nats://b", "HISTORY", ""),
+        ]);
+        assert_eq!(
+            messages,
+            [
+                "sinks.archive1.stream: another sink writes to HISTORY, too; give each a stream of its own"
+            ]
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! The kinds of keys and their options, for use in `keys!` blocks. A kind is a [`Format`], with the conversions between its [`Setting`] and
-//! a Rust type.
+//! The kinds of keys and their options, for use in `keys!` blocks. A kind is a [`Format`], with the
+//! conversions between its [`Setting`] and a Rust type.
 
 pub(crate) use super::{Format, Section, Setting, keys};
 pub(crate) use crate::site::check::{INTERVAL_MAX, POLL_MIN};
@@ -28,7 +28,8 @@ type Get<T> = Box<dyn Fn(&T) -> Setting + Send + Sync>;
 type Set<T> = Box<dyn Fn(&mut T, Setting) + Send + Sync>;
 type Make<V> = Box<dyn Fn(Setting, Option<&V>) -> Option<V> + Send + Sync>;
 
-/// Converts between a `V` and its setting. `make` also gets the field's current value, in which a table keeps its omitted keys.
+/// Converts between a `V` and its setting. `make` also gets the field's current value, in which a
+/// table keeps its omitted keys.
 pub(crate) struct Conversion<V> {
     get: Get<V>,
     make: Make<V>,
@@ -88,12 +89,25 @@ impl<A> Declaration<A> {
 
     /// Requires the key. If it is missing, the error suggests `example`, which is TOML.
     pub(crate) fn required(self, example: &'static str) -> Self {
-        Self { key: Key { example: Some(example), written: Written::Always, ..self.key }, ..self }
+        Self {
+            key: Key {
+                example: Some(example),
+                written: Written::Always,
+                ..self.key
+            },
+            ..self
+        }
     }
 
     /// Limits a duration.
     pub(crate) fn between(self, min: Duration, max: Duration) -> Self {
-        Self { key: Key { limits: Some(min..=max), ..self.key }, ..self }
+        Self {
+            key: Key {
+                limits: Some(min..=max),
+                ..self.key
+            },
+            ..self
+        }
     }
 
     pub(crate) fn at_most(self, max: Duration) -> Self {
@@ -102,44 +116,92 @@ impl<A> Declaration<A> {
 
     /// Says that a rule in `check` refuses a negative number.
     pub(crate) fn not_negative(self) -> Self {
-        Self { key: Key { is_not_negative: true, ..self.key }, ..self }
+        Self {
+            key: Key {
+                is_not_negative: true,
+                ..self.key
+            },
+            ..self
+        }
     }
 
     /// Makes the key unknown to other drivers.
     pub(crate) fn drivers(self, drivers: fn(DriverKind) -> bool) -> Self {
-        Self { key: Key { drivers, ..self.key }, ..self }
+        Self {
+            key: Key {
+                drivers,
+                ..self.key
+            },
+            ..self
+        }
     }
 
     /// Says that a rule in `check` refuses the key for other drivers.
     pub(crate) fn valid_for(self, valid_for: fn(DriverKind) -> bool) -> Self {
-        Self { key: Key { valid_for, ..self.key }, ..self }
+        Self {
+            key: Key {
+                valid_for,
+                ..self.key
+            },
+            ..self
+        }
     }
 
     /// Says that a rule in `check` refuses the key.
     pub(crate) fn refused(self) -> Self {
-        Self { key: Key { is_refused: true, ..self.key }, ..self }
+        Self {
+            key: Key {
+                is_refused: true,
+                ..self.key
+            },
+            ..self
+        }
     }
 
     /// Makes the key unknown in other cases.
     pub(crate) fn when(self, when: fn(&Case) -> bool) -> Self {
-        Self { key: Key { when, ..self.key }, ..self }
+        Self {
+            key: Key { when, ..self.key },
+            ..self
+        }
     }
 
     pub(crate) fn always_written(self) -> Self {
-        Self { key: Key { written: Written::Always, ..self.key }, ..self }
+        Self {
+            key: Key {
+                written: Written::Always,
+                ..self.key
+            },
+            ..self
+        }
     }
 
     pub(crate) fn omitted_if_zero(self) -> Self {
-        Self { key: Key { written: Written::UnlessZero, ..self.key }, ..self }
+        Self {
+            key: Key {
+                written: Written::UnlessZero,
+                ..self.key
+            },
+            ..self
+        }
     }
 
     pub(crate) fn with_header(self) -> Self {
-        Self { key: Key { has_header: true, ..self.key }, ..self }
+        Self {
+            key: Key {
+                has_header: true,
+                ..self.key
+            },
+            ..self
+        }
     }
 
     /// Replaces the format with one whose parser returns the same kind of setting.
     pub(crate) fn format(self, format: Format) -> Self {
-        Self { key: Key { format, ..self.key }, ..self }
+        Self {
+            key: Key { format, ..self.key },
+            ..self
+        }
     }
 }
 
@@ -157,7 +219,10 @@ impl<V: 'static> Kind<V> {
                 *field_mut(owner) = value.into();
             }
         });
-        Declaration { key: self.key, access: Field { get, set } }
+        Declaration {
+            key: self.key,
+            access: Field { get, set },
+        }
     }
 
     /// Lets the keys of a group use the whole struct, instead of one field.
@@ -166,25 +231,59 @@ impl<V: 'static> Kind<V> {
     }
 
     /// Stores the key in several fields.
-    pub(crate) fn stored_by<T: 'static>(self, load: fn(&T) -> V, store: fn(&mut T, V)) -> Declaration<Field<T>> {
+    pub(crate) fn stored_by<T: 'static>(
+        self,
+        load: fn(&T) -> V,
+        store: fn(&mut T, V),
+    ) -> Declaration<Field<T>> {
         let Conversion { get, make } = self.access;
-        let set: Set<T> = Box::new(move |owner, setting| make(setting, None).into_iter().for_each(|value| store(owner, value)));
-        Declaration { key: self.key, access: Field { get: Box::new(move |owner| get(&load(owner))), set } }
+        let set: Set<T> = Box::new(move |owner, setting| {
+            make(setting, None)
+                .into_iter()
+                .for_each(|value| store(owner, value))
+        });
+        Declaration {
+            key: self.key,
+            access: Field {
+                get: Box::new(move |owner| get(&load(owner))),
+                set,
+            },
+        }
     }
 
-    /// Stores the key as another type. `to` returns `None` for a value that this kind cannot express.
-    pub(crate) fn map<W: 'static>(self, to: impl Fn(&W) -> Option<V> + Copy + Send + Sync + 'static, from: fn(V) -> Option<W>) -> Kind<W> {
+    /// Stores the key as another type. `to` returns `None` for a value that this kind cannot
+    /// express.
+    pub(crate) fn map<W: 'static>(
+        self,
+        to: impl Fn(&W) -> Option<V> + Copy + Send + Sync + 'static,
+        from: fn(V) -> Option<W>,
+    ) -> Kind<W> {
         let Conversion { get, make } = self.access;
         let get: Get<W> = Box::new(move |value| to(value).as_ref().map_or(Setting::Absent, &get));
-        let make: Make<W> = Box::new(move |setting, old| from(make(setting, old.and_then(to).as_ref())?));
-        Declaration { key: self.key, access: Conversion { get, make } }
+        let make: Make<W> =
+            Box::new(move |setting, old| from(make(setting, old.and_then(to).as_ref())?));
+        Declaration {
+            key: self.key,
+            access: Conversion { get, make },
+        }
     }
 
-    /// Adds a second form, which is a table. It is written if the first form cannot express the value.
+    /// Adds a second form, which is a table. It is written if the first form cannot express the
+    /// value.
     pub(crate) fn or(self, second: Self) -> Self {
         let format = Format::Or(Box::new(self.key.format), Box::new(second.key.format));
-        let (Conversion { get, make }, Conversion { get: get_second, make: make_second }) = (self.access, second.access);
-        let get: Get<V> = Box::new(move |value| Some(get(value)).filter(|it| *it != Setting::Absent).unwrap_or_else(|| get_second(value)));
+        let (
+            Conversion { get, make },
+            Conversion {
+                get: get_second,
+                make: make_second,
+            },
+        ) = (self.access, second.access);
+        let get: Get<V> = Box::new(move |value| {
+            Some(get(value))
+                .filter(|it| *it != Setting::Absent)
+                .unwrap_or_else(|| get_second(value))
+        });
         let make: Make<V> = Box::new(move |setting, old| match setting {
             Setting::Table(_) | Setting::Secret(_) => make_second(setting, old),
             _ => make(setting, old),
@@ -206,12 +305,28 @@ pub(crate) fn kind<V>(
     get: impl Fn(&V) -> Setting + Send + Sync + 'static,
     make: impl Fn(Setting) -> Option<V> + Send + Sync + 'static,
 ) -> Kind<V> {
-    Kind::new(format, Conversion { get: Box::new(get), make: Box::new(move |setting, _| make(setting)) })
+    Kind::new(
+        format,
+        Conversion {
+            get: Box::new(get),
+            make: Box::new(move |setting, _| make(setting)),
+        },
+    )
 }
 
 /// Declares a key that converts its setting and stores it by itself.
-pub(crate) fn custom<T: 'static>(format: Format, get: fn(&T) -> Setting, set: fn(&mut T, Setting)) -> Declaration<Field<T>> {
-    Declaration::new(format, Field { get: Box::new(get), set: Box::new(set) })
+pub(crate) fn custom<T: 'static>(
+    format: Format,
+    get: fn(&T) -> Setting,
+    set: fn(&mut T, Setting),
+) -> Declaration<Field<T>> {
+    Declaration::new(
+        format,
+        Field {
+            get: Box::new(get),
+            set: Box::new(set),
+        },
+    )
 }
 
 /// Describes a key that other code reads and writes.
@@ -222,38 +337,94 @@ pub(crate) fn external<T: 'static>(format: Format) -> Declaration<Field<T>> {
 }
 
 pub(crate) fn flag() -> Kind<bool> {
-    kind(Format::Flag, |flag| Setting::Flag(*flag), |setting| Some(setting == Setting::Flag(true)))
+    kind(
+        Format::Flag,
+        |flag| Setting::Flag(*flag),
+        |setting| Some(setting == Setting::Flag(true)),
+    )
 }
 
 pub(crate) fn integer<N: Copy + Into<i64> + TryFrom<i64>>(range: RangeInclusive<N>) -> Kind<N> {
-    let make = |setting| if let Setting::Integer(integer) = setting { N::try_from(integer).ok() } else { None };
-    kind(Format::Integer((*range.start()).into()..=(*range.end()).into()), |integer: &N| Setting::Integer((*integer).into()), make)
+    let make = |setting| {
+        if let Setting::Integer(integer) = setting {
+            N::try_from(integer).ok()
+        } else {
+            None
+        }
+    };
+    kind(
+        Format::Integer((*range.start()).into()..=(*range.end()).into()),
+        |integer: &N| Setting::Integer((*integer).into()),
+        make,
+    )
 }
 
 pub(crate) fn number() -> Kind<f64> {
-    kind(Format::Number, |number| Setting::Number(*number), |setting| setting.as_number())
+    kind(
+        Format::Number,
+        |number| Setting::Number(*number),
+        |setting| setting.as_number(),
+    )
 }
 
 pub(crate) fn text() -> Kind<String> {
-    kind(Format::Text, |text: &String| Setting::Text(text.clone()), Setting::into_string)
+    kind(
+        Format::Text,
+        |text: &String| Setting::Text(text.clone()),
+        Setting::into_string,
+    )
 }
 
 pub(crate) fn duration() -> Kind<Duration> {
-    kind(Format::Duration, |time| Setting::Duration(*time), |it| if let Setting::Duration(time) = it { Some(time) } else { None })
+    kind(
+        Format::Duration,
+        |time| Setting::Duration(*time),
+        |it| {
+            if let Setting::Duration(time) = it {
+                Some(time)
+            } else {
+                None
+            }
+        },
+    )
 }
 
 pub(crate) fn secret() -> Kind<Name> {
-    kind(Format::Secret, |name: &Name| Setting::Secret(name.clone()), |it| if let Setting::Secret(name) = it { Some(name) } else { None })
+    kind(
+        Format::Secret,
+        |name: &Name| Setting::Secret(name.clone()),
+        |it| {
+            if let Setting::Secret(name) = it {
+                Some(name)
+            } else {
+                None
+            }
+        },
+    )
 }
 
 /// A value of a tag.
 pub(crate) fn value() -> Kind<Value> {
-    kind(Format::Value, |value: &Value| Setting::Value(value.clone()), |it| if let Setting::Value(value) = it { Some(value) } else { None })
+    kind(
+        Format::Value,
+        |value: &Value| Setting::Value(value.clone()),
+        |it| {
+            if let Setting::Value(value) = it {
+                Some(value)
+            } else {
+                None
+            }
+        },
+    )
 }
 
 /// A string that `parse` and `Display` convert.
 pub(crate) fn word<V: ToString + 'static>(format: Format, parse: fn(&str) -> Option<V>) -> Kind<V> {
-    kind(format, |word: &V| Setting::Word(word.to_string()), move |setting| parse(&setting.into_string()?))
+    kind(
+        format,
+        |word: &V| Setting::Word(word.to_string()),
+        move |setting| parse(&setting.into_string()?),
+    )
 }
 
 pub(crate) fn name() -> Kind<Name> {
@@ -265,14 +436,39 @@ pub(crate) fn tag_path() -> Kind<TagPath> {
 }
 
 pub(crate) fn register() -> Kind<Register> {
-    let make = |setting| if let Setting::Register(source) = setting { Some(source.first) } else { None };
-    kind(Format::Register, |register| Setting::Register(RegisterSource::at(*register)), make)
+    let make = |setting| {
+        if let Setting::Register(source) = setting {
+            Some(source.first)
+        } else {
+            None
+        }
+    };
+    kind(
+        Format::Register,
+        |register| Setting::Register(RegisterSource::at(*register)),
+        make,
+    )
 }
 
-pub(crate) fn keyword<V: Copy + PartialEq + Sync>(keywords: &'static [(V, &'static str)]) -> Kind<V> {
-    let get = |value: &V| keywords.iter().find(|(known, _)| known == value).map_or(Setting::Absent, |(_, word)| Setting::word(word));
-    let make = |setting: Setting| setting.into_string().and_then(|word| Some(keywords.iter().find(|(_, known)| *known == word)?.0));
-    kind(Format::Keyword(keywords.iter().map(|(_, word)| *word).collect()), get, make)
+pub(crate) fn keyword<V: Copy + PartialEq + Sync>(
+    keywords: &'static [(V, &'static str)],
+) -> Kind<V> {
+    let get = |value: &V| {
+        keywords
+            .iter()
+            .find(|(known, _)| known == value)
+            .map_or(Setting::Absent, |(_, word)| Setting::word(word))
+    };
+    let make = |setting: Setting| {
+        setting
+            .into_string()
+            .and_then(|word| Some(keywords.iter().find(|(_, known)| *known == word)?.0))
+    };
+    kind(
+        Format::Keyword(keywords.iter().map(|(_, word)| *word).collect()),
+        get,
+        make,
+    )
 }
 
 pub(crate) fn list<V: 'static>(item: Kind<V>) -> Kind<Vec<V>> {
@@ -280,7 +476,13 @@ pub(crate) fn list<V: 'static>(item: Kind<V>) -> Kind<Vec<V>> {
     kind(
         Format::List(Box::new(item.key.format)),
         move |items: &Vec<V>| Setting::List(items.iter().map(&get).collect()),
-        move |setting| if let Setting::List(items) = setting { items.into_iter().map(|item| make(item, None)).collect() } else { None },
+        move |setting| {
+            if let Setting::List(items) = setting {
+                items.into_iter().map(|item| make(item, None)).collect()
+            } else {
+                None
+            }
+        },
     )
 }
 
@@ -291,27 +493,65 @@ pub(crate) fn one_or_more<V: Clone + 'static>(item: fn() -> Kind<V>) -> Kind<Vec
         Setting::List(mut items) if items.len() == 1 => items.remove(0),
         several => several,
     };
-    let make = move |setting| make(if let Setting::List(_) = setting { setting } else { Setting::List(vec![setting]) }, None);
-    kind(Format::Or(Box::new(list(item()).key.format), Box::new(item().key.format)), get, make)
+    let make = move |setting| {
+        make(
+            if let Setting::List(_) = setting {
+                setting
+            } else {
+                Setting::List(vec![setting])
+            },
+            None,
+        )
+    };
+    kind(
+        Format::Or(
+            Box::new(list(item()).key.format),
+            Box::new(item().key.format),
+        ),
+        get,
+        make,
+    )
 }
 
 /// A table whose keys the user chooses.
-pub(crate) fn entries<K: Ord + ToString + std::str::FromStr, V: 'static>(format: Format, item: Kind<V>) -> Kind<BTreeMap<K, V>> {
+pub(crate) fn entries<K: Ord + ToString + std::str::FromStr, V: 'static>(
+    format: Format,
+    item: Kind<V>,
+) -> Kind<BTreeMap<K, V>> {
     let Conversion { get, make } = item.access;
-    let get = move |map: &BTreeMap<K, V>| Setting::Map(map.iter().map(|(key, item)| (key.to_string(), get(item))).collect());
+    let get = move |map: &BTreeMap<K, V>| {
+        Setting::Map(
+            map.iter()
+                .map(|(key, item)| (key.to_string(), get(item)))
+                .collect(),
+        )
+    };
     kind(format, get, move |setting| {
-        let Setting::Map(entries) = setting else { return None };
-        entries.into_iter().map(|(key, item)| Some((key.parse().ok()?, make(item, None)?))).collect()
+        let Setting::Map(entries) = setting else {
+            return None;
+        };
+        entries
+            .into_iter()
+            .map(|(key, item)| Some((key.parse().ok()?, make(item, None)?)))
+            .collect()
     })
 }
 
 /// A table with the keys of another `keys!` block.
 pub(crate) fn table<V: Clone>(section: &'static Section<V>) -> Kind<V> {
     let make: Make<V> = Box::new(|setting, old| {
-        let Setting::Table(settings) = setting else { return None };
+        let Setting::Table(settings) = setting else {
+            return None;
+        };
         Some(section.set(old.cloned().unwrap_or_else(section.defaults), settings))
     });
-    Kind::new(Format::Table(&section.keys), Conversion { get: Box::new(|value| Setting::Table(section.get(value))), make })
+    Kind::new(
+        Format::Table(&section.keys),
+        Conversion {
+            get: Box::new(|value| Setting::Table(section.get(value))),
+            make,
+        },
+    )
 }
 
 /// The keys of another `keys!` block, in this table. Declare it under the name `".."`.

@@ -1,4 +1,5 @@
-//! The declarations of the keys of `site.toml` (ADR 0076). A `keys!` block defines a struct, its defaults and its keys:
+//! The declarations of the keys of `site.toml` (ADR 0076). A `keys!` block defines a struct, its
+//! defaults and its keys:
 //!
 //! ```text
 //! pub struct DeviceSpec in pub DEVICE {
@@ -8,11 +9,12 @@
 //! }
 //! ```
 //!
-//! If the keys do not match the fields one to one, the block is separate from the type. It starts with `NAME: Type = defaults;`, and each
-//! key is `"name" => self.field: kind`.
+//! If the keys do not match the fields one to one, the block is separate from the type. It starts
+//! with `NAME: Type = defaults;`, and each key is `"name" => self.field: kind`.
 //!
-//! `DEVICE` is a [`Section`], which converts between the struct and one [`Setting`] for each key. The reader, the writer, the schema and
-//! the reference pages (`node/config`) and the diff (`raft/machine`) work on those settings. Keys are read in the declared order.
+//! `DEVICE` is a [`Section`], which converts between the struct and one [`Setting`] for each key.
+//! The reader, the writer, the schema and the reference pages (`node/config`) and the diff
+//! (`raft/machine`) work on those settings. Keys are read in the declared order.
 
 pub(super) mod kinds;
 mod setting;
@@ -89,7 +91,8 @@ pub struct Key {
     pub format: Format,
     /// The value of an omitted key. A required key has none.
     pub default: Setting,
-    /// The default in words, if it depends on something else. It is declared by ending the description with "Default: ...".
+    /// The default in words, if it depends on something else. It is declared by ending the
+    /// description with "Default: ...".
     pub default_text: Option<&'static str>,
     /// Set if the key is required: the value that the error about the missing key suggests.
     pub example: Option<&'static str>,
@@ -134,7 +137,8 @@ impl Key {
 /// The facts that decide which keys a table has.
 #[derive(Clone, Debug, Default)]
 pub struct Case {
-    /// `None` outside a device, or if its driver is invalid. The keys of all drivers are then known.
+    /// `None` outside a device, or if its driver is invalid. The keys of all drivers are then
+    /// known.
     pub driver: Option<DriverKind>,
     /// The `type` of the tag or alarm.
     pub type_name: String,
@@ -154,7 +158,9 @@ impl Case {
         match (key.name, setting) {
             ("driver", Setting::Word(driver)) => self.driver = DriverKind::parse(driver),
             ("type", Setting::Word(type_name)) => self.type_name.clone_from(type_name),
-            ("base", Setting::Integer(base)) => self.base = u16::try_from(*base).unwrap_or_default(),
+            ("base", Setting::Integer(base)) => {
+                self.base = u16::try_from(*base).unwrap_or_default()
+            }
             _ => {}
         }
     }
@@ -172,7 +178,11 @@ impl Keys {
     /// Returns the setting of one key, given one setting for each key.
     #[must_use]
     pub fn find<'s>(&self, name: &str, settings: &'s [Setting]) -> &'s Setting {
-        self.list.iter().zip(settings).find(|(key, _)| key.name == name).map_or(&Setting::Absent, |(_, setting)| setting)
+        self.list
+            .iter()
+            .zip(settings)
+            .find(|(key, _)| key.name == name)
+            .map_or(&Setting::Absent, |(_, setting)| setting)
     }
 }
 
@@ -186,13 +196,34 @@ pub struct Section<T> {
 
 impl<T> Section<T> {
     pub(super) fn new(name: &'static str, defaults: fn() -> T) -> Self {
-        Self { keys: Keys { name, list: vec![] }, defaults, fields: vec![] }
+        Self {
+            keys: Keys { name, list: vec![] },
+            defaults,
+            fields: vec![],
+        }
     }
 
-    pub(super) fn add(&mut self, name: &'static str, comment: &'static str, Declaration { key, access }: Declaration<Field<T>>) {
-        let (description, default_text) = comment.split_once(" Default: ").map_or((comment, None), |(text, default)| (text, Some(default)));
-        let default = if key.example.is_some() { Setting::Absent } else { (access.get)(&(self.defaults)()) };
-        self.keys.list.push(Key { name, description: description.trim(), default, default_text, ..key });
+    pub(super) fn add(
+        &mut self,
+        name: &'static str,
+        comment: &'static str,
+        Declaration { key, access }: Declaration<Field<T>>,
+    ) {
+        let (description, default_text) = comment
+            .split_once(" Default: ")
+            .map_or((comment, None), |(text, default)| (text, Some(default)));
+        let default = if key.example.is_some() {
+            Setting::Absent
+        } else {
+            (access.get)(&(self.defaults)())
+        };
+        self.keys.list.push(Key {
+            name,
+            description: description.trim(),
+            default,
+            default_text,
+            ..key
+        });
         self.fields.push(access);
     }
 
@@ -203,7 +234,12 @@ impl<T> Section<T> {
 
     /// Stores one setting for each key. An absent setting leaves its field unchanged.
     pub fn set(&self, mut owner: T, settings: Vec<Setting>) -> T {
-        for (field, setting) in self.fields.iter().zip(settings).filter(|(_, setting)| *setting != Setting::Absent) {
+        for (field, setting) in self
+            .fields
+            .iter()
+            .zip(settings)
+            .filter(|(_, setting)| *setting != Setting::Absent)
+        {
             (field.set)(&mut owner, setting);
         }
         owner

@@ -1,4 +1,5 @@
-//! The values of keys, and the formats that a site file may use for them. Neither depends on a TOML library.
+//! The values of keys, and the formats that a site file may use for them. Neither depends on a TOML
+//! library.
 
 use super::Keys;
 use crate::site::RegisterSource;
@@ -37,25 +38,46 @@ impl Setting {
 
     #[must_use]
     pub fn as_table(&self) -> Option<&[Self]> {
-        if let Self::Table(settings) = self { Some(settings) } else { None }
+        if let Self::Table(settings) = self {
+            Some(settings)
+        } else {
+            None
+        }
     }
 
     pub(crate) const fn as_number(&self) -> Option<f64> {
-        if let Self::Number(number) = self { Some(*number) } else { None }
+        if let Self::Number(number) = self {
+            Some(*number)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn into_string(self) -> Option<String> {
-        if let Self::Text(text) | Self::Word(text) = self { Some(text) } else { None }
+        if let Self::Text(text) | Self::Word(text) = self {
+            Some(text)
+        } else {
+            None
+        }
     }
 
     /// Returns the list of the keywords whose flag is set.
     pub(crate) fn of_flags(keywords: [&str; 2], flags: [bool; 2]) -> Self {
-        Self::List(keywords.into_iter().zip(flags).filter(|(_, flag)| *flag).map(|(keyword, _)| Self::word(keyword)).collect())
+        Self::List(
+            keywords
+                .into_iter()
+                .zip(flags)
+                .filter(|(_, flag)| *flag)
+                .map(|(keyword, _)| Self::word(keyword))
+                .collect(),
+        )
     }
 
     /// Returns for each keyword whether this list has it.
     pub(crate) fn flags(&self, keywords: [&str; 2]) -> [bool; 2] {
-        keywords.map(|keyword| matches!(self, Self::List(items) if items.contains(&Self::word(keyword))))
+        keywords.map(
+            |keyword| matches!(self, Self::List(items) if items.contains(&Self::word(keyword))),
+        )
     }
 }
 
@@ -120,7 +142,9 @@ impl Format {
     #[must_use]
     pub fn keys(&self) -> Option<&'static Keys> {
         match self {
-            Self::Table(keys) | Self::Group(keys) | Self::Named(keys) | Self::FormerName(keys) => Some(keys),
+            Self::Table(keys) | Self::Group(keys) | Self::Named(keys) | Self::FormerName(keys) => {
+                Some(keys)
+            }
             Self::List(inner) | Self::Or(_, inner) => inner.keys(),
             _ => None,
         }

@@ -6,7 +6,11 @@ use labkeeper_model::site::Priority;
 use std::time::Duration;
 
 pub(crate) fn seconds(text: &str) -> Duration {
-    Duration::from_secs(text.strip_suffix('s').and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("{text:?} is not a time")))
+    Duration::from_secs(
+        text.strip_suffix('s')
+            .and_then(|number| number.parse().ok())
+            .unwrap_or_else(|| panic!("{text:?} is not a time")),
+    )
 }
 
 /// Converts a script time to a timestamp. Second 0 of a script is 1,000 s after the start of 1970.
@@ -43,23 +47,51 @@ pub(crate) fn run_line(alarm: &mut Alarm, rules: &Rules, line: &str) -> String {
         Err(refusal) => format!("refused, {refusal}"),
         Ok(outcome) => {
             let mark = |announced| if announced { "*" } else { "" };
-            let rows = outcome.rows.iter().map(|row| format!(" {}{}", row.transition.as_str(), mark(row.announced)));
-            let due = alarm.due.map_or(String::new(), |due| format!(" due {}s", due.saturating_since(at("0s")).as_secs()));
-            format!("{} #{}{}{due}", alarm.state().letter(), alarm.occurrence, rows.collect::<String>())
+            let rows = outcome
+                .rows
+                .iter()
+                .map(|row| format!(" {}{}", row.transition.as_str(), mark(row.announced)));
+            let due = alarm.due.map_or(String::new(), |due| {
+                format!(" due {}s", due.saturating_since(at("0s")).as_secs())
+            });
+            format!(
+                "{} #{}{}{due}",
+                alarm.state().letter(),
+                alarm.occurrence,
+                rows.collect::<String>()
+            )
         }
     }
 }
 
 fn parse_event(words: &[&str], now: Timestamp) -> Event {
-    let value_of = |key: &str| words.iter().find_map(|word| word.split_once('=').filter(|pair| pair.0 == key)).map_or("", |pair| pair.1);
-    let by = || Attribution { actor: value_of("by").to_owned(), text: value_of("text").into() };
+    let value_of = |key: &str| {
+        words
+            .iter()
+            .find_map(|word| word.split_once('=').filter(|pair| pair.0 == key))
+            .map_or("", |pair| pair.1)
+    };
+    let by = || Attribution {
+        actor: value_of("by").to_owned(),
+        text: value_of("text").into(),
+    };
     let number = |n: usize| words.get(n).and_then(|word| word.parse::<u16>().ok());
-    let reported_at = Some(value_of("at")).filter(|text| !text.is_empty()).map_or(now, at);
-    let report_event = |report| Event::Report { at: reported_at, report };
+    let reported_at = Some(value_of("at"))
+        .filter(|text| !text.is_empty())
+        .map_or(now, at);
+    let report_event = |report| Event::Report {
+        at: reported_at,
+        report,
+    };
     match words[1] {
-        "active" => report_event(AlarmReport::Active { severity: number(2).map_or(1, |severity| severity as u8), value: None }),
+        "active" => report_event(AlarmReport::Active {
+            severity: number(2).map_or(1, |severity| severity as u8),
+            value: None,
+        }),
         "clear" => report_event(AlarmReport::Clear { value: None }),
-        "bad" => report_event(AlarmReport::Bad { cause: words[2].into() }),
+        "bad" => report_event(AlarmReport::Bad {
+            cause: words[2].into(),
+        }),
         "good" => report_event(AlarmReport::Good),
         "suppressed" => report_event(AlarmReport::Suppressed(true)),
         "unsuppressed" => report_event(AlarmReport::Suppressed(false)),
@@ -70,10 +102,18 @@ fn parse_event(words: &[&str], now: Timestamp) -> Event {
             value: None,
         }),
         "due" => Event::Due,
-        "takeover" => Event::TakeoverBegan { until: now.saturating_add(seconds(words[2])) },
+        "takeover" => Event::TakeoverBegan {
+            until: now.saturating_add(seconds(words[2])),
+        },
         "takeover-over" => Event::TakeoverEnded,
-        "ack" => Event::Acknowledge { occurrence: number(2).map_or(0, u64::from), by: by() },
-        "shelve" => Event::Shelve { until: (words[2] != "once").then(|| now.saturating_add(seconds(words[2]))), by: by() },
+        "ack" => Event::Acknowledge {
+            occurrence: number(2).map_or(0, u64::from),
+            by: by(),
+        },
+        "shelve" => Event::Shelve {
+            until: (words[2] != "once").then(|| now.saturating_add(seconds(words[2]))),
+            by: by(),
+        },
         "unshelve" => Event::Unshelve { by: by() },
         "oos" => Event::OutOfService { by: by() },
         "rts" => Event::ReturnToService { by: by() },

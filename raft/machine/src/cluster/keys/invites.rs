@@ -1,5 +1,5 @@
-//! Join codes. Each code admits one node. That node may retry, for example after a crash. It is recognized by its key, which no other node
-//! can present.
+//! Join codes. Each code admits one node. That node may retry, for example after a crash. It is
+//! recognized by its key, which no other node can present.
 
 use super::{Hash, KeyStage};
 use crate::audit::AuditEvent;
@@ -9,9 +9,11 @@ use crate::{FeatureLevel, Machine, NODES_MAX, NodeInfo};
 use labkeeper_model::{ErrorCode, Message, NodeId, Timestamp, msg};
 use std::time::Duration;
 
-/// Maximum lifetime of a join code. It is enough to walk to another building and install a node there.
+/// Maximum lifetime of a join code. It is enough to walk to another building and install a node
+/// there.
 pub const INVITE_LIFETIME_MAX: Duration = Duration::from_secs(3_600);
-/// Maximum number of stored codes, including used and expired ones: one for each node of the largest site. The oldest is evicted first.
+/// Maximum number of stored codes, including used and expired ones: one for each node of the
+/// largest site. The oldest is evicted first.
 pub const INVITES_MAX: usize = NODES_MAX;
 
 /// A join code.
@@ -38,34 +40,64 @@ impl Machine {
     /// Checks whether a node may join with this ticket at the site time.
     ///
     /// # Errors
-    /// Fails if the code is missing, unknown, used or expired, or if the site knows the node by another key.
-    pub fn check_ticket(&self, node: &NodeInfo, ticket: Option<JoinTicket>) -> Result<(), Rejection> {
+    /// Fails if the code is missing, unknown, used or expired, or if the site knows the node by
+    /// another key.
+    pub fn check_ticket(
+        &self,
+        node: &NodeInfo,
+        ticket: Option<JoinTicket>,
+    ) -> Result<(), Rejection> {
         let refuse = |code, message: Message| Err(Rejection::new(code, message));
         let Some(JoinTicket { code, key }) = ticket else {
             let is_unsecured = self.keys.stage == KeyStage::Clear;
-            return if is_unsecured { Ok(()) } else { refuse(ErrorCode::JoinCodeNeeded, msg!(join_code_needed, node.name)) };
+            return if is_unsecured {
+                Ok(())
+            } else {
+                refuse(ErrorCode::JoinCodeNeeded, msg!(join_code_needed, node.name))
+            };
         };
         let Some(invite) = self.keys.invites.iter().find(|invite| invite.code == code) else {
             return refuse(ErrorCode::JoinCodeUnknown, msg!(unknown_join_code));
         };
-        let existing_id = self.nodes.iter().find(|(_, existing)| existing.instance == node.instance).map(|(id, _)| *id);
-        let has_other_key = existing_id.is_some_and(|id| self.keys.node_keys.get(&id) != Some(&key));
+        let existing_id = self
+            .nodes
+            .iter()
+            .find(|(_, existing)| existing.instance == node.instance)
+            .map(|(id, _)| *id);
+        let has_other_key =
+            existing_id.is_some_and(|id| self.keys.node_keys.get(&id) != Some(&key));
         match invite.used_by {
-            Some(id) if existing_id != Some(id) || has_other_key => {
-                refuse(ErrorCode::JoinCodeUsed, msg!(join_code_used, self.node_name(id)))
-            }
-            None if self.time >= invite.expires => {
-                refuse(ErrorCode::JoinCodeLate, msg!(join_code_expired, self.time.saturating_since(invite.expires).as_secs()))
-            }
-            None if has_other_key => refuse(ErrorCode::KeysUnusable, msg!(data_directory_key_differs, node.name)),
+            Some(id) if existing_id != Some(id) || has_other_key => refuse(
+                ErrorCode::JoinCodeUsed,
+                msg!(join_code_used, self.node_name(id)),
+            ),
+            None if self.time >= invite.expires => refuse(
+                ErrorCode::JoinCodeLate,
+                msg!(
+                    join_code_expired,
+                    self.time.saturating_since(invite.expires).as_secs()
+                ),
+            ),
+            None if has_other_key => refuse(
+                ErrorCode::KeysUnusable,
+                msg!(data_directory_key_differs, node.name),
+            ),
             _ => Ok(()),
         }
     }
 
-    pub(super) fn invite(&mut self, code: Hash, lifetime: Duration, actor: &str) -> Result<(), Rejection> {
+    pub(super) fn invite(
+        &mut self,
+        code: Hash,
+        lifetime: Duration,
+        actor: &str,
+    ) -> Result<(), Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         if lifetime > INVITE_LIFETIME_MAX {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(join_code_lifetime_too_long)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(join_code_lifetime_too_long),
+            ));
         }
         self.check_secured()?;
         // During a CA rotation, the code would name a CA that is about to be replaced.
@@ -74,7 +106,11 @@ impl Machine {
             if self.keys.invites.len() >= INVITES_MAX {
                 self.keys.invites.remove(0);
             }
-            self.keys.invites.push(Invite { code, expires: self.time.saturating_add(lifetime), used_by: None });
+            self.keys.invites.push(Invite {
+                code,
+                expires: self.time.saturating_add(lifetime),
+                used_by: None,
+            });
             self.write_audit(AuditEvent {
                 actor,
                 action: "keys",
@@ -95,11 +131,17 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         self.check_ticket(&node, Some(ticket))?;
         let reply = self.admit_node(node, level, effects)?;
-        if let (Reply::Node(id), Some(invite)) = (&reply, self.keys.invites.iter_mut().find(|invite| invite.code == ticket.code)) {
+        if let (Reply::Node(id), Some(invite)) = (
+            &reply,
+            self.keys
+                .invites
+                .iter_mut()
+                .find(|invite| invite.code == ticket.code),
+        ) {
             invite.used_by = Some(*id);
             self.keys.node_keys.insert(*id, ticket.key);
-            // The node that sent the keys to the new node may have been one key step behind, so the new node must still report the current
-            // step.
+            // The node that sent the keys to the new node may have been one key step behind, so the
+            // new node must still report the current step.
             self.keys.awaited.insert(*id);
         }
         Ok(reply)

@@ -6,8 +6,9 @@
 //!                                              └───────────────────────────┘
 //! ```
 //!
-//! Nodes at adjacent stages can communicate. The site moves to the next stage only when every node has reported that it has reached the
-//! current one. So no two nodes are ever more than one stage apart, however long any node is down.
+//! Nodes at adjacent stages can communicate. The site moves to the next stage only when every node
+//! has reported that it has reached the current one. So no two nodes are ever more than one stage
+//! apart, however long any node is down.
 
 mod invites;
 
@@ -63,7 +64,8 @@ impl KeyStage {
 pub struct KeyState {
     /// The stage that the nodes should reach.
     pub stage: KeyStage,
-    /// Grows with each change of stage, so that neither a late report nor a replay of the log moves a node back.
+    /// Grows with each change of stage, so that neither a late report nor a replay of the log moves
+    /// a node back.
     pub step: u64,
     /// Whether the site is being switched back to running without TLS.
     pub undoing: bool,
@@ -73,7 +75,8 @@ pub struct KeyState {
     pub authorities: Vec<Hash>,
     /// The nodes that have not yet reported this step as reached.
     pub awaited: BTreeSet<NodeId>,
-    /// Each node's own key. Only a peer that authenticates with one of them receives the site's keys.
+    /// Each node's own key. Only a peer that authenticates with one of them receives the site's
+    /// keys.
     pub node_keys: BTreeMap<NodeId, Hash>,
     /// The latest join codes, oldest first.
     pub invites: Vec<Invite>,
@@ -99,8 +102,8 @@ impl KeyState {
     }
 }
 
-/// The commands about keys, which nodes send. Each is idempotent. If a user requested the command, an earlier `Permit` entry has authorized
-/// it.
+/// The commands about keys, which nodes send. Each is idempotent. If a user requested the command,
+/// an earlier `Permit` entry has authorized it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum KeyCommand {
     /// Starts the switch to TLS.
@@ -148,27 +151,49 @@ impl Machine {
     /// Returns the names of the nodes that have not yet reported the current key step as reached.
     #[must_use]
     pub fn nodes_awaited_for_keys(&self) -> Vec<String> {
-        self.keys.awaited.iter().map(|id| self.node_name(*id)).collect()
+        self.keys
+            .awaited
+            .iter()
+            .map(|id| self.node_name(*id))
+            .collect()
     }
 
-    pub(crate) fn keys_command(&mut self, command: KeyCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn keys_command(
+        &mut self,
+        command: KeyCommand,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         if self.feature_level < FeatureLevel::Two {
-            return Err(Rejection::new(ErrorCode::LevelNeeded, msg!(keys_need_level_2)));
+            return Err(Rejection::new(
+                ErrorCode::LevelNeeded,
+                msg!(keys_need_level_2),
+            ));
         }
         match command {
             KeyCommand::Secure { authority, actor } => self.secure(authority, &actor)?,
             KeyCommand::Undo { actor } => self.undo_secure(&actor)?,
             KeyCommand::Rekey { authority, actor } => self.rekey(authority, &actor)?,
             KeyCommand::RegisterNodeKey { node, key } => self.register_node_key(node, key)?,
-            KeyCommand::StepReached { node, step } if step == self.keys.step => self.stop_awaiting(node),
+            KeyCommand::StepReached { node, step } if step == self.keys.step => {
+                self.stop_awaiting(node)
+            }
             KeyCommand::StepReached { .. } => {}
-            KeyCommand::Invite { code, lifetime, actor } => self.invite(code, lifetime, &actor)?,
-            KeyCommand::Admit { node, level, ticket } => return self.admit_invited(node, level, ticket, effects),
+            KeyCommand::Invite {
+                code,
+                lifetime,
+                actor,
+            } => self.invite(code, lifetime, &actor)?,
+            KeyCommand::Admit {
+                node,
+                level,
+                ticket,
+            } => return self.admit_invited(node, level, ticket, effects),
         }
         Ok(Reply::Done)
     }
 
-    /// Handles the removal of a node: it gets no more keys, and the current step does not wait for it.
+    /// Handles the removal of a node: it gets no more keys, and the current step does not wait for
+    /// it.
     pub(crate) fn remove_node_key(&mut self, node: NodeId) {
         self.keys.node_keys.remove(&node);
         self.stop_awaiting(node);
@@ -179,7 +204,14 @@ impl Machine {
         if self.keys.stage == KeyStage::Clear {
             // A single node has no peers to wait for.
             (self.keys.authorities, self.keys.secured) = (vec![authority], self.nodes.len() == 1);
-            self.enter_stage(if self.keys.secured { KeyStage::Secure } else { KeyStage::Listening }, actor);
+            self.enter_stage(
+                if self.keys.secured {
+                    KeyStage::Secure
+                } else {
+                    KeyStage::Listening
+                },
+                actor,
+            );
         } else if std::mem::take(&mut self.keys.undoing) {
             self.enter_next_stage(actor);
         }
@@ -189,7 +221,10 @@ impl Machine {
     fn undo_secure(&mut self, actor: &str) -> Result<(), Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         if self.requires_auth() {
-            return Err(Rejection::new(ErrorCode::SiteClosed, msg!(closed_site_needs_keys)));
+            return Err(Rejection::new(
+                ErrorCode::SiteClosed,
+                msg!(closed_site_needs_keys),
+            ));
         }
         self.check_not_beyond(KeyStage::Secure)?;
         if self.keys.stage != KeyStage::Clear && !self.keys.undoing {
@@ -200,8 +235,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Starts a CA rotation. Until the new CA starts signing, another CA may replace it, because the only node that had the new CA's key
-    /// may be gone.
+    /// Starts a CA rotation. Until the new CA starts signing, another CA may replace it, because
+    /// the only node that had the new CA's key may be gone.
     fn rekey(&mut self, authority: Hash, actor: &str) -> Result<(), Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         self.check_secured()?;
@@ -216,9 +251,18 @@ impl Machine {
     }
 
     fn register_node_key(&mut self, node: NodeId, key: Hash) -> Result<(), Rejection> {
-        let name = &self.nodes.get(&node).ok_or_else(|| unknown_node(node))?.name;
-        if self.keys.stage != KeyStage::Clear && *self.keys.node_keys.entry(node).or_insert(key) != key {
-            return Err(Rejection::new(ErrorCode::KeysUnusable, msg!(node_key_differs, name)));
+        let name = &self
+            .nodes
+            .get(&node)
+            .ok_or_else(|| unknown_node(node))?
+            .name;
+        if self.keys.stage != KeyStage::Clear
+            && *self.keys.node_keys.entry(node).or_insert(key) != key
+        {
+            return Err(Rejection::new(
+                ErrorCode::KeysUnusable,
+                msg!(node_key_differs, name),
+            ));
         }
         Ok(())
     }
@@ -238,7 +282,13 @@ impl Machine {
 
     fn enter_stage(&mut self, stage: KeyStage, actor: &str) {
         let detail = joined!(self.keys.stage.as_str(), " -> ", stage.as_str());
-        self.write_audit(AuditEvent { actor, action: "keys", target: "site", detail, reason: "" });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "keys",
+            target: "site",
+            detail,
+            reason: "",
+        });
         // Each entry makes one step, so there are never more steps than entries.
         let step = self.keys.step.saturating_add(1);
         match stage {
@@ -247,7 +297,8 @@ impl Machine {
             KeyStage::Using => self.keys.authorities.reverse(),
             KeyStage::Listening | KeyStage::Speaking | KeyStage::Trusting => {}
         }
-        (self.keys.stage, self.keys.step, self.keys.awaited) = (stage, step, self.nodes.keys().copied().collect());
+        (self.keys.stage, self.keys.step, self.keys.awaited) =
+            (stage, step, self.nodes.keys().copied().collect());
     }
 
     /// Checks that the site has keys, and that all its nodes accept only authenticated members.
@@ -257,17 +308,28 @@ impl Machine {
     pub fn check_secured(&self) -> Result<(), Rejection> {
         match self.keys.stage {
             _ if self.keys.secured => Ok(()),
-            KeyStage::Clear => Err(Rejection::new(ErrorCode::NotSecured, msg!(site_has_no_keys))),
+            KeyStage::Clear => Err(Rejection::new(
+                ErrorCode::NotSecured,
+                msg!(site_has_no_keys),
+            )),
             _ => Err(self.keys_changing_error()),
         }
     }
 
     fn check_not_beyond(&self, stage: KeyStage) -> Result<(), Rejection> {
-        if self.keys.stage > stage { Err(self.keys_changing_error()) } else { Ok(()) }
+        if self.keys.stage > stage {
+            Err(self.keys_changing_error())
+        } else {
+            Ok(())
+        }
     }
 
     fn keys_changing_error(&self) -> Rejection {
-        let message = msg!(keys_are_changing, self.keys.stage.as_str(), self.nodes_awaited_for_keys().join(", "));
+        let message = msg!(
+            keys_are_changing,
+            self.keys.stage.as_str(),
+            self.nodes_awaited_for_keys().join(", ")
+        );
         Rejection::new(ErrorCode::KeysChanging, message)
     }
 }

@@ -13,11 +13,14 @@ impl Machine {
     pub(crate) fn conflicting_locks(&self, scope: &Scope, actor: &str) -> Vec<Scope> {
         let held = self.control_locks.held.iter();
         let others = held.filter(|(_, lock)| lock.is_active(self.time) && lock.holder != actor);
-        others.filter(|(other, _)| other.overlaps(scope, &self.site)).map(|(other, _)| other.clone()).collect()
+        others
+            .filter(|(other, _)| other.overlaps(scope, &self.site))
+            .map(|(other, _)| other.clone())
+            .collect()
     }
 
-    /// Records a handover request, which the holder is shown. The first request starts the grace period, and further requests do not
-    /// shorten it.
+    /// Records a handover request, which the holder is shown. The first request starts the grace
+    /// period, and further requests do not shorten it.
     pub(super) fn ask_for_control(
         &mut self,
         scope: &Scope,
@@ -30,11 +33,30 @@ impl Machine {
         self.check_scope(scope)?;
         for other in self.conflicting_locks(scope, actor) {
             let now = self.time;
-            let Some(lock) = self.control_locks.held.get_mut(&other).filter(|lock| lock.handover_request.is_none()) else { continue };
-            lock.handover_request = Some(HandoverRequest { actor: actor.to_owned(), reason: reason.to_owned(), at: now });
-            let handover_at = lock.handover_at().map_or_else(String::new, text::time_of_day);
+            let Some(lock) = self
+                .control_locks
+                .held
+                .get_mut(&other)
+                .filter(|lock| lock.handover_request.is_none())
+            else {
+                continue;
+            };
+            lock.handover_request = Some(HandoverRequest {
+                actor: actor.to_owned(),
+                reason: reason.to_owned(),
+                at: now,
+            });
+            let handover_at = lock
+                .handover_at()
+                .map_or_else(String::new, text::time_of_day);
             let detail = msg!(control_requested, lock.holder, handover_at);
-            self.write_audit(AuditEvent { actor, action: "control", target: &other.to_string(), detail, reason });
+            self.write_audit(AuditEvent {
+                actor,
+                action: "control",
+                target: &other.to_string(),
+                detail,
+                reason,
+            });
             effects.push(Effect::ControlChanged { scope: other });
         }
         Ok(Reply::Done)
@@ -50,11 +72,21 @@ impl Machine {
         check_actor(actor)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         if reason.is_empty() {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(breaking_needs_reason)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(breaking_needs_reason),
+            ));
         }
         self.check_scope(scope)?;
         for other in self.conflicting_locks(scope, actor) {
-            self.end_control(&other, LockLossCause::Broken { by: actor.to_owned(), reason: reason.to_owned() }, effects);
+            self.end_control(
+                &other,
+                LockLossCause::Broken {
+                    by: actor.to_owned(),
+                    reason: reason.to_owned(),
+                },
+                effects,
+            );
         }
         Ok(Reply::Done)
     }

@@ -1,6 +1,9 @@
 //! The life cycle of a control lock: taking, renewing and giving it back, and its expiry.
 
-use super::{CLIENT_LEN_MAX, CONTROL_DURATION_MAX, CONTROL_DURATION_MIN, ControlLock, LockLoss, LockLossCause};
+use super::{
+    CLIENT_LEN_MAX, CONTROL_DURATION_MAX, CONTROL_DURATION_MIN, ControlLock, LockLoss,
+    LockLossCause,
+};
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
@@ -20,8 +23,12 @@ impl Machine {
         check_len("the client", &origin.client, CLIENT_LEN_MAX)?;
         check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
         if !(CONTROL_DURATION_MIN..=CONTROL_DURATION_MAX).contains(&duration) {
-            let [given, min, max] = [duration, CONTROL_DURATION_MIN, CONTROL_DURATION_MAX].map(text::duration);
-            return Err(Rejection::new(ErrorCode::BadControlTime, msg!(invalid_control_duration, min, max, given)));
+            let [given, min, max] =
+                [duration, CONTROL_DURATION_MIN, CONTROL_DURATION_MAX].map(text::duration);
+            return Err(Rejection::new(
+                ErrorCode::BadControlTime,
+                msg!(invalid_control_duration, min, max, given),
+            ));
         }
         self.check_scope(&scope)?;
         let conflicts = self.conflicting_locks(&scope, &origin.actor);
@@ -29,26 +36,51 @@ impl Machine {
             let lock = self.control_locks.held.get(other)?;
             (!lock.is_handover_due(self.time)).then_some((other, lock))
         }) {
-            return Err(Rejection::new(ErrorCode::ControlTaken, describe_lock(other, lock)));
+            return Err(Rejection::new(
+                ErrorCode::ControlTaken,
+                describe_lock(other, lock),
+            ));
         }
-        // End expired locks first, because this entry may come before the `FireTimers` entry that would record their expiry.
+        // End expired locks first, because this entry may come before the `FireTimers` entry that
+        // would record their expiry.
         self.fire_control_lock_timers(effects);
         for other in &conflicts {
-            self.end_control(other, LockLossCause::Taken { by: origin.actor.clone() }, effects);
+            self.end_control(
+                other,
+                LockLossCause::Taken {
+                    by: origin.actor.clone(),
+                },
+                effects,
+            );
         }
         self.begin_control(scope, duration, origin, effects);
         Ok(Reply::Done)
     }
 
-    fn begin_control(&mut self, scope: Scope, duration: Duration, origin: RequestOrigin, effects: &mut Vec<Effect>) {
+    fn begin_control(
+        &mut self,
+        scope: Scope,
+        duration: Duration,
+        origin: RequestOrigin,
+        effects: &mut Vec<Effect>,
+    ) {
         let current = self.control_locks.held.get(&scope);
-        let same_holder = current.filter(|lock| lock.is_active(self.time) && lock.holder == origin.actor);
-        let is_repeat =
-            same_holder.is_some_and(|lock| (&lock.client, &lock.reason, lock.duration) == (&origin.client, &origin.reason, duration));
-        let (since, handover_request) = same_holder.map_or((self.time, None), |lock| (lock.since, lock.handover_request.clone()));
+        let same_holder =
+            current.filter(|lock| lock.is_active(self.time) && lock.holder == origin.actor);
+        let is_repeat = same_holder.is_some_and(|lock| {
+            (&lock.client, &lock.reason, lock.duration)
+                == (&origin.client, &origin.reason, duration)
+        });
+        let (since, handover_request) = same_holder.map_or((self.time, None), |lock| {
+            (lock.since, lock.handover_request.clone())
+        });
         let until = self.time.saturating_add(duration);
         if !is_repeat {
-            let client_suffix = if origin.client.is_empty() { Message::default() } else { msg!(through_client, origin.client) };
+            let client_suffix = if origin.client.is_empty() {
+                Message::default()
+            } else {
+                msg!(through_client, origin.client)
+            };
             let detail = msg!(control_taken, client_suffix, text::duration(duration));
             self.write_audit(AuditEvent {
                 actor: &origin.actor,
@@ -58,8 +90,15 @@ impl Machine {
                 reason: &origin.reason,
             });
         }
-        let lock =
-            ControlLock { holder: origin.actor, client: origin.client, reason: origin.reason, since, duration, until, handover_request };
+        let lock = ControlLock {
+            holder: origin.actor,
+            client: origin.client,
+            reason: origin.reason,
+            since,
+            duration,
+            until,
+            handover_request,
+        };
         self.control_locks.held.insert(scope.clone(), lock);
         effects.push(Effect::ControlChanged { scope });
     }
@@ -74,77 +113,168 @@ impl Machine {
         self.check_scope(scope)?;
         let now = self.time;
         let held = self.control_locks.held.get_mut(scope);
-        let own_lock = held.filter(|lock| lock.is_active(now) && lock.holder == actor && lock.client == client);
-        let Some(lock) = own_lock else { return Err(self.not_held_error(scope, actor)) };
+        let own_lock = held
+            .filter(|lock| lock.is_active(now) && lock.holder == actor && lock.client == client);
+        let Some(lock) = own_lock else {
+            return Err(self.not_held_error(scope, actor));
+        };
         lock.until = now.saturating_add(lock.duration);
-        effects.push(Effect::ControlChanged { scope: scope.clone() });
+        effects.push(Effect::ControlChanged {
+            scope: scope.clone(),
+        });
         Ok(Reply::Done)
     }
 
     /// Gives a lock back. Succeeds if there is no active lock, so that a retry is harmless.
-    pub(super) fn give_control(&mut self, scope: &Scope, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(super) fn give_control(
+        &mut self,
+        scope: &Scope,
+        actor: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         check_actor(actor)?;
         self.check_scope(scope)?;
-        let Some(lock) = self.control_locks.held.get(scope).filter(|lock| lock.is_active(self.time)) else { return Ok(Reply::Done) };
+        let Some(lock) = self
+            .control_locks
+            .held
+            .get(scope)
+            .filter(|lock| lock.is_active(self.time))
+        else {
+            return Ok(Reply::Done);
+        };
         if lock.holder != actor {
             return Err(self.not_held_error(scope, actor));
         }
         self.control_locks.held.remove(scope);
-        self.write_audit(AuditEvent { actor, action: "control", target: &scope.to_string(), detail: msg!(control_released), reason: "" });
-        effects.push(Effect::ControlChanged { scope: scope.clone() });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "control",
+            target: &scope.to_string(),
+            detail: msg!(control_released),
+            reason: "",
+        });
+        effects.push(Effect::ControlChanged {
+            scope: scope.clone(),
+        });
         Ok(Reply::Done)
     }
 
     /// Ends the locks that were not renewed in time.
     pub(crate) fn fire_control_lock_timers(&mut self, effects: &mut Vec<Effect>) {
-        let expired = self.control_locks.held.iter().filter(|(_, lock)| !lock.is_active(self.time));
+        let expired = self
+            .control_locks
+            .held
+            .iter()
+            .filter(|(_, lock)| !lock.is_active(self.time));
         for scope in expired.map(|(scope, _)| scope.clone()).collect::<Vec<_>>() {
             self.end_control(&scope, LockLossCause::Expired, effects);
         }
     }
 
     /// Takes a lock from its holder, and records the cause for the holder's next request.
-    pub(super) fn end_control(&mut self, scope: &Scope, cause: LockLossCause, effects: &mut Vec<Effect>) {
-        let Some(lock) = self.control_locks.held.remove(scope) else { return };
+    pub(super) fn end_control(
+        &mut self,
+        scope: &Scope,
+        cause: LockLossCause,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(lock) = self.control_locks.held.remove(scope) else {
+            return;
+        };
         let (actor, description, reason) = match &cause {
             LockLossCause::Expired => (SYSTEM_ACTOR, msg!(holder_did_not_renew), ""),
             LockLossCause::Taken { by } => (by.as_str(), msg!(holder_lost_on_request), ""),
-            LockLossCause::Broken { by, reason } => (by.as_str(), msg!(holder_lost_by_break), reason.as_str()),
+            LockLossCause::Broken { by, reason } => {
+                (by.as_str(), msg!(holder_lost_by_break), reason.as_str())
+            }
         };
         let detail = joined!(lock.holder, " ", description);
-        self.write_audit(AuditEvent { actor, action: "control", target: &scope.to_string(), detail, reason });
-        let loss = LockLoss { holder: lock.holder, client: lock.client, at: self.time, cause };
+        self.write_audit(AuditEvent {
+            actor,
+            action: "control",
+            target: &scope.to_string(),
+            detail,
+            reason,
+        });
+        let loss = LockLoss {
+            holder: lock.holder,
+            client: lock.client,
+            at: self.time,
+            cause,
+        };
         self.control_locks.lost.insert(scope.clone(), loss);
-        effects.push(Effect::ControlChanged { scope: scope.clone() });
+        effects.push(Effect::ControlChanged {
+            scope: scope.clone(),
+        });
     }
 
     /// Removes the locks and losses of scopes that were removed from the configuration.
     pub(crate) fn drop_unconfigured_locks(&mut self, effects: &mut Vec<Effect>) {
-        let unconfigured = self.control_locks.held.keys().filter(|scope| !scope.is_configured(&self.site));
+        let unconfigured = self
+            .control_locks
+            .held
+            .keys()
+            .filter(|scope| !scope.is_configured(&self.site));
         for scope in unconfigured.cloned().collect::<Vec<_>>() {
             self.control_locks.held.remove(&scope);
             let detail = msg!(control_scope_removed);
-            self.write_audit(AuditEvent { actor: SYSTEM_ACTOR, action: "control", target: &scope.to_string(), detail, reason: "" });
+            self.write_audit(AuditEvent {
+                actor: SYSTEM_ACTOR,
+                action: "control",
+                target: &scope.to_string(),
+                detail,
+                reason: "",
+            });
             effects.push(Effect::ControlChanged { scope });
         }
         let site = &self.site;
-        self.control_locks.lost.retain(|scope, _| scope.is_configured(site));
+        self.control_locks
+            .lost
+            .retain(|scope, _| scope.is_configured(site));
     }
 
     pub(super) fn check_scope(&self, scope: &Scope) -> Result<(), Rejection> {
-        let missing = || Rejection::new(ErrorCode::UnknownScope, msg!(unknown_scope, scope.kind(), scope.name()));
-        if scope.is_configured(&self.site) { Ok(()) } else { Err(missing()) }
+        let missing = || {
+            Rejection::new(
+                ErrorCode::UnknownScope,
+                msg!(unknown_scope, scope.kind(), scope.name()),
+            )
+        };
+        if scope.is_configured(&self.site) {
+            Ok(())
+        } else {
+            Err(missing())
+        }
     }
 
-    /// Builds the rejection for an actor who does not hold a lock. The message names the holder, or explains how the actor lost the lock.
+    /// Builds the rejection for an actor who does not hold a lock. The message names the holder, or
+    /// explains how the actor lost the lock.
     fn not_held_error(&self, scope: &Scope, actor: &str) -> Rejection {
-        let current = self.control_locks.held.get(scope).filter(|lock| lock.is_active(self.time));
-        let loss =
-            self.control_locks.lost.get(scope).filter(|loss| loss.holder == actor).map(|loss| msg!(lock_loss, loss.cause.describe()));
+        let current = self
+            .control_locks
+            .held
+            .get(scope)
+            .filter(|lock| lock.is_active(self.time));
+        let loss = self
+            .control_locks
+            .lost
+            .get(scope)
+            .filter(|loss| loss.holder == actor)
+            .map(|loss| msg!(lock_loss, loss.cause.describe()));
         let message = match (current, loss) {
-            (Some(lock), _) if lock.holder == actor => msg!(control_held_through_client, actor, scope, format!("{:?}", lock.client)),
+            (Some(lock), _) if lock.holder == actor => msg!(
+                control_held_through_client,
+                actor,
+                scope,
+                format!("{:?}", lock.client)
+            ),
             (Some(lock), None) => describe_lock(scope, lock),
-            (Some(lock), Some(loss)) => msg!(control_lost_to_other, describe_lock(scope, lock), actor, loss),
+            (Some(lock), Some(loss)) => msg!(
+                control_lost_to_other,
+                describe_lock(scope, lock),
+                actor,
+                loss
+            ),
             (None, Some(loss)) => msg!(control_lost, scope, loss),
             (None, None) => msg!(control_not_held, scope),
         };
@@ -154,15 +284,29 @@ impl Machine {
 
 /// Describes who holds a lock, until when and why.
 pub(super) fn describe_lock(scope: &Scope, lock: &ControlLock) -> Message {
-    let reason = if lock.reason.is_empty() { Message::default() } else { msg!(because, lock.reason) };
-    msg!(control_held, lock.holder, scope, text::time_of_day(lock.until), reason)
+    let reason = if lock.reason.is_empty() {
+        Message::default()
+    } else {
+        msg!(because, lock.reason)
+    };
+    msg!(
+        control_held,
+        lock.holder,
+        scope,
+        text::time_of_day(lock.until),
+        reason
+    )
 }
 
-/// Rejects an actor name that is empty or too long. With an empty name, all unnamed clients would share one lock.
+/// Rejects an actor name that is empty or too long. With an empty name, all unnamed clients would
+/// share one lock.
 pub(super) fn check_actor(actor: &str) -> Result<(), Rejection> {
     check_len("the actor", actor, ACTOR_LEN_MAX)?;
     if actor.is_empty() {
-        return Err(Rejection::new(ErrorCode::BadRequest, msg!(control_needs_actor)));
+        return Err(Rejection::new(
+            ErrorCode::BadRequest,
+            msg!(control_needs_actor),
+        ));
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Control locks: record which user has taken control of which devices, so that two users do not send conflicting commands.
+//! Control locks: record which user has taken control of which devices, so that two users do not
+//! send conflicting commands.
 //!
 //! ```text
 //!          take                     not renewed in time, or given back
@@ -10,13 +11,14 @@
 //!    '--------------------------------------'
 //! ```
 //!
-//! A user or a program holds a lock, by name, on a device, a segment or a group. Two scopes conflict if they share a device. While a lock
-//! is active, other users' setpoints and actions for those devices are rejected. Safe values are the exception: a lock never blocks them. A
-//! device that is configured as `exclusive` cannot be written without the lock.
+//! A user or a program holds a lock, by name, on a device, a segment or a group. Two scopes
+//! conflict if they share a device. While a lock is active, other users' setpoints and actions for
+//! those devices are rejected. Safe values are the exception: a lock never blocks them. A device
+//! that is configured as `exclusive` cannot be written without the lock.
 //!
-//! A lock is replicated, so it survives changes of the leader and the owner. It expires if its holder stops renewing it. Its expiry is in
-//! site time, and each renewal extends it. The state records how a previous holder lost the lock, and to whom, so that this holder can be
-//! informed.
+//! A lock is replicated, so it survives changes of the leader and the owner. It expires if its
+//! holder stops renewing it. Its expiry is in site time, and each renewal extends it. The state
+//! records how a previous holder lost the lock, and to whom, so that this holder can be informed.
 //!
 //! This module does not check permissions. The `access` module checks them first.
 
@@ -31,23 +33,29 @@ use labkeeper_model::{Message, Scope, Timestamp, msg};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Minimum duration of a lock. It spans five renewals a second apart, so that a failover of a second or two does not end the lock.
+/// Minimum duration of a lock. It spans five renewals a second apart, so that a failover of a
+/// second or two does not end the lock.
 pub const CONTROL_DURATION_MIN: Duration = Duration::from_secs(5);
-/// Maximum duration of a lock without a renewal. It limits how long a user who has left can keep others waiting.
+/// Maximum duration of a lock without a renewal. It limits how long a user who has left can keep
+/// others waiting.
 pub const CONTROL_DURATION_MAX: Duration = Duration::from_secs(600);
 /// Default duration of a lock. It spans three renewals ten seconds apart.
 pub const CONTROL_DURATION_DEFAULT: Duration = Duration::from_secs(30);
-/// How long a holder may keep a lock after another user has requested it. This is enough to notice the request and finish a step.
+/// How long a holder may keep a lock after another user has requested it. This is enough to notice
+/// the request and finish a step.
 pub const HANDOVER_GRACE: Duration = Duration::from_secs(30);
-/// Maximum length of a client's name, in bytes. It is enough to identify a host, a program and a process.
+/// Maximum length of a client's name, in bytes. It is enough to identify a host, a program and a
+/// process.
 pub const CLIENT_LEN_MAX: usize = 128;
 
 /// An operation on the control lock of a scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlOp {
-    /// Takes the lock, or updates the client, reason and duration of a lock that the actor already holds. Only this client can renew it.
+    /// Takes the lock, or updates the client, reason and duration of a lock that the actor already
+    /// holds. Only this client can renew it.
     Take {
-        /// How long the lock lasts without a renewal: [`CONTROL_DURATION_MIN`] to [`CONTROL_DURATION_MAX`].
+        /// How long the lock lasts without a renewal: [`CONTROL_DURATION_MIN`] to
+        /// [`CONTROL_DURATION_MAX`].
         duration: Duration,
     },
     /// Extends the holder's lock by its duration.
@@ -81,7 +89,9 @@ impl ControlLock {
     /// Returns the time from which others may take the lock; `None` if no user has requested it.
     #[must_use]
     pub fn handover_at(&self) -> Option<Timestamp> {
-        self.handover_request.as_ref().map(|request| request.at.saturating_add(HANDOVER_GRACE))
+        self.handover_request
+            .as_ref()
+            .map(|request| request.at.saturating_add(HANDOVER_GRACE))
     }
 
     fn is_active(&self, now: Timestamp) -> bool {
@@ -154,7 +164,10 @@ impl ControlLocks {
 
     /// Returns the first stored scope that the configuration does not have.
     pub(crate) fn first_unconfigured(&self, site: &SiteSpec) -> Option<&Scope> {
-        self.held.keys().chain(self.lost.keys()).find(|scope| !scope.is_configured(site))
+        self.held
+            .keys()
+            .chain(self.lost.keys())
+            .find(|scope| !scope.is_configured(site))
     }
 }
 
@@ -166,7 +179,12 @@ impl Machine {
         origin: RequestOrigin,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let RequestOrigin { actor, client, reason, .. } = &origin;
+        let RequestOrigin {
+            actor,
+            client,
+            reason,
+            ..
+        } = &origin;
         match op {
             ControlOp::Take { duration } => self.take_control(scope, duration, origin, effects),
             ControlOp::Renew => self.renew_control(&scope, actor, client, effects),

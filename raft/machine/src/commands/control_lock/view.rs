@@ -9,7 +9,10 @@ use labkeeper_model::{ErrorCode, Message, Scope, TagPath, Value, msg};
 impl Machine {
     /// Returns the locks that are active at the site time, ordered by scope.
     pub fn control_locks(&self) -> impl Iterator<Item = (&Scope, &ControlLock)> {
-        self.control_locks.held.iter().filter(|(_, lock)| lock.is_active(self.time))
+        self.control_locks
+            .held
+            .iter()
+            .filter(|(_, lock)| lock.is_active(self.time))
     }
 
     /// Returns, for each scope, the latest loss of a lock that was not given back.
@@ -17,31 +20,57 @@ impl Machine {
         self.control_locks.lost.iter()
     }
 
-    /// Returns the lock that covers a device. There is at most one, unless the configuration has changed since the locks were taken. In
-    /// that case the oldest lock counts.
+    /// Returns the lock that covers a device. There is at most one, unless the configuration has
+    /// changed since the locks were taken. In that case the oldest lock counts.
     #[must_use]
     pub fn control_lock_of(&self, device: &str) -> Option<(&Scope, &ControlLock)> {
-        let covering = self.control_locks().filter(|(scope, _)| scope.covers(&self.site, device));
+        let covering = self
+            .control_locks()
+            .filter(|(scope, _)| scope.covers(&self.site, device));
         covering.min_by_key(|(_, lock)| lock.since)
     }
 
-    /// Checks whether the control locks allow this actor to write a value that the tag has accepted. The safe value is always allowed.
+    /// Checks whether the control locks allow this actor to write a value that the tag has
+    /// accepted. The safe value is always allowed.
     ///
     /// # Errors
-    /// Returns the code and message if another user holds the lock, or if the device needs a lock and has none.
-    pub(crate) fn check_control_lock(&self, tag: &TagPath, value: &Value, actor: &str) -> Result<(), (ErrorCode, Message)> {
-        let Some((device, spec)) = self.site.tag(tag) else { return Ok(()) };
-        if spec.is_safe(value) { Ok(()) } else { self.check_control_for_any_value(tag, device, actor) }
+    /// Returns the code and message if another user holds the lock, or if the device needs a lock
+    /// and has none.
+    pub(crate) fn check_control_lock(
+        &self,
+        tag: &TagPath,
+        value: &Value,
+        actor: &str,
+    ) -> Result<(), (ErrorCode, Message)> {
+        let Some((device, spec)) = self.site.tag(tag) else {
+            return Ok(());
+        };
+        if spec.is_safe(value) {
+            Ok(())
+        } else {
+            self.check_control_for_any_value(tag, device, actor)
+        }
     }
 
     /// Checks whether the control locks allow this actor to write any value to a tag.
     ///
     /// # Errors
-    /// Returns the code and message if another user holds the lock, or if the device needs a lock and has none.
-    pub fn check_control_for_any_value(&self, tag: &TagPath, device: &DeviceSpec, actor: &str) -> Result<(), (ErrorCode, Message)> {
+    /// Returns the code and message if another user holds the lock, or if the device needs a lock
+    /// and has none.
+    pub fn check_control_for_any_value(
+        &self,
+        tag: &TagPath,
+        device: &DeviceSpec,
+        actor: &str,
+    ) -> Result<(), (ErrorCode, Message)> {
         match self.control_lock_of(tag.device()) {
-            Some((scope, lock)) if lock.holder != actor => Err((ErrorCode::ControlTaken, describe_lock(scope, lock))),
-            None if device.exclusive => Err((ErrorCode::ControlNeeded, msg!(control_needed, tag, tag.device()))),
+            Some((scope, lock)) if lock.holder != actor => {
+                Err((ErrorCode::ControlTaken, describe_lock(scope, lock)))
+            }
+            None if device.exclusive => Err((
+                ErrorCode::ControlNeeded,
+                msg!(control_needed, tag, tag.device()),
+            )),
             _ => Ok(()),
         }
     }

@@ -1,11 +1,13 @@
-//! Validates a request for an action, and commits or rejects it. An action is a write that must not be repeated.
+//! Validates a request for an action, and commits or rejects it. An action is a write that must not
+//! be repeated.
 //!
-//! An action is stored as a tag command, so a retry with the same id gets the same outcome. It has no revision, and its tag has no
-//! setpoint. The actions of a device are queued in log order, and none supersedes another. Their number is therefore bounded, and a request
-//! is rejected at once if the queue is full.
+//! An action is stored as a tag command, so a retry with the same id gets the same outcome. It has
+//! no revision, and its tag has no setpoint. The actions of a device are queued in log order, and
+//! none supersedes another. Their number is therefore bounded, and a request is rejected at once if
+//! the queue is full.
 //!
-//! `report` applies the owner's reports on an action. The owner ensures that an action is sent at most once: it reports that it is about to
-//! send it, and waits until that report is committed.
+//! `report` applies the owner's reports on an action. The owner ensures that an action is sent at
+//! most once: it reports that it is about to send it, and waits until that report is committed.
 
 use crate::commands::setpoint::{CommandRefusal, is_same_value};
 use crate::commands::{CommandPhase, DEADLINE_AHEAD_MAX};
@@ -14,16 +16,19 @@ use crate::state::{ActionCall, CommandKind, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
 use crate::{ActionSender, Machine, RequestOrigin};
 use labkeeper_model::site::{SiteSpec, ValueType};
-use labkeeper_model::{CommandId, CommandState, ErrorCode, Revision, TagPath, Timestamp, Value, msg};
+use labkeeper_model::{
+    CommandId, CommandState, ErrorCode, Revision, TagPath, Timestamp, Value, msg,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Maximum number of outstanding actions for one device. At 50 ms per action including its commit, that is a second and a half of work.
-/// With a longer queue, a user could not foresee what the device will do.
+/// Maximum number of outstanding actions for one device. At 50 ms per action including its commit,
+/// that is a second and a half of work. With a longer queue, a user could not foresee what the
+/// device will do.
 pub const ACTIONS_MAX: usize = 32;
 
-/// Maximum size of an action's arguments, and of its result, as JSON. It holds about 200 numbers. Every node stores both for a day, so
-/// larger data belongs in an array tag or a file.
+/// Maximum size of an action's arguments, and of its result, as JSON. It holds about 200 numbers.
+/// Every node stores both for a day, so larger data belongs in an array tag or a file.
 pub const ACTION_JSON_BYTES_MAX: usize = 4_096;
 
 /// A client's request to execute an action.
@@ -50,32 +55,62 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         if request.id == CommandId([0; 16]) {
-            return Err(Rejection::new(ErrorCode::BadCommandId, msg!(command_id_is_zero)));
+            return Err(Rejection::new(
+                ErrorCode::BadCommandId,
+                msg!(command_id_is_zero),
+            ));
         }
         text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
         if let Some(Value::Text(value)) = &request.value {
             text::check_len("the value", value, VALUE_LEN_MAX)?;
         }
-        text::check_len("the JSON of the arguments", &request.arguments, ACTION_JSON_BYTES_MAX)?;
-        let requested = request.value.clone().unwrap_or_else(|| self.default_action_value(&request.tag));
+        text::check_len(
+            "the JSON of the arguments",
+            &request.arguments,
+            ACTION_JSON_BYTES_MAX,
+        )?;
+        let requested = request
+            .value
+            .clone()
+            .unwrap_or_else(|| self.default_action_value(&request.tag));
         if let Some(existing) = self.commands.get(&request.id) {
             let is_same = existing.kind == CommandKind::Action
                 && existing.tag == request.tag
                 && is_same_value(&existing.requested, &requested)
                 && existing.call.arguments == request.arguments;
-            let conflict_message = || msg!(command_id_reused, request.id, existing.kind.as_str(), existing.tag);
+            let conflict_message = || {
+                msg!(
+                    command_id_reused,
+                    request.id,
+                    existing.kind.as_str(),
+                    existing.tag
+                )
+            };
             return if is_same {
                 Ok(Reply::Command(Arc::clone(existing)))
             } else {
-                Err(Rejection::new(ErrorCode::CommandIdReused, conflict_message()))
+                Err(Rejection::new(
+                    ErrorCode::CommandIdReused,
+                    conflict_message(),
+                ))
             };
         }
         let outcome = self.validate_action(&request, &origin, &requested);
         self.consume_selection(&request.tag, &request.id);
-        let refusal = outcome.as_ref().err().map(|refusal| refusal.message.clone());
+        let refusal = outcome
+            .as_ref()
+            .err()
+            .map(|refusal| refusal.message.clone());
         let record = self.new_action_record(request, origin, requested, outcome);
-        self.commands.insert(Arc::clone(&record), if record.error.is_none() { CommandPhase::Outstanding } else { CommandPhase::Ended });
+        self.commands.insert(
+            Arc::clone(&record),
+            if record.error.is_none() {
+                CommandPhase::Outstanding
+            } else {
+                CommandPhase::Ended
+            },
+        );
         effects.push(Effect::CommandChanged { id: record.id });
         let detail = match &record.error {
             None if !record.call.arguments.is_empty() => msg!(action_run, record.call.arguments),
@@ -90,44 +125,92 @@ impl Machine {
     }
 
     /// Validates a request, and returns the value converted to the tag's type.
-    fn validate_action(&self, request: &ActionRequest, origin: &RequestOrigin, requested: &Value) -> Result<Value, CommandRefusal> {
-        let rejected = |code, message| CommandRefusal { state: CommandState::Rejected, code, message };
+    fn validate_action(
+        &self,
+        request: &ActionRequest,
+        origin: &RequestOrigin,
+        requested: &Value,
+    ) -> Result<Value, CommandRefusal> {
+        let rejected = |code, message| CommandRefusal {
+            state: CommandState::Rejected,
+            code,
+            message,
+        };
         let tag = &request.tag;
-        let (_, spec) = self.site.tag(tag).ok_or_else(|| rejected(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
+        let (_, spec) = self
+            .site
+            .tag(tag)
+            .ok_or_else(|| rejected(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
         if spec.action.is_none() {
             return Err(rejected(ErrorCode::TagIsNoAction, msg!(not_an_action, tag)));
         }
         if request.value.is_none() && request.arguments.is_empty() && !spec.has_default_value() {
-            return Err(rejected(ErrorCode::BadRequest, msg!(action_needs_value, tag)));
+            return Err(rejected(
+                ErrorCode::BadRequest,
+                msg!(action_needs_value, tag),
+            ));
         }
         if !request.arguments.is_empty() {
-            if spec.action.as_ref().is_some_and(|action| action.parameters.is_empty()) {
-                return Err(rejected(ErrorCode::BadRequest, msg!(no_named_arguments, tag)));
+            if spec
+                .action
+                .as_ref()
+                .is_some_and(|action| action.parameters.is_empty())
+            {
+                return Err(rejected(
+                    ErrorCode::BadRequest,
+                    msg!(no_named_arguments, tag),
+                ));
             }
-            // A selection covers only the value. The safe value bypasses interlocks and control locks, and arguments must not do that.
+            // A selection covers only the value. The safe value bypasses interlocks and control
+            // locks, and arguments must not do that.
             if spec.select.is_some() || spec.safe.is_some() {
-                return Err(rejected(ErrorCode::BadRequest, msg!(no_named_arguments_with_select, tag)));
+                return Err(rejected(
+                    ErrorCode::BadRequest,
+                    msg!(no_named_arguments_with_select, tag),
+                ));
             }
         }
         let stop = self.accept_as_stop(tag, Some(requested), &request.arguments);
         let is_stop = stop.is_some();
-        let admitted = stop.map_or_else(|| self.admit_write((tag, spec), requested, &origin.actor), Ok);
+        let admitted = stop.map_or_else(
+            || self.admit_write((tag, spec), requested, &origin.actor),
+            Ok,
+        );
         let accepted = admitted.map_err(|(code, message)| rejected(code, message))?;
-        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor).map_err(|(code, message)| rejected(code, message))?;
+        self.check_selection((tag, spec), &request.id, &accepted, &origin.actor)
+            .map_err(|(code, message)| rejected(code, message))?;
         if request.deadline > self.time.saturating_add(DEADLINE_AHEAD_MAX) {
             let hours = DEADLINE_AHEAD_MAX.as_secs() / 3600;
-            return Err(rejected(ErrorCode::BadDeadline, msg!(deadline_too_far, tag, hours)));
+            return Err(rejected(
+                ErrorCode::BadDeadline,
+                msg!(deadline_too_far, tag, hours),
+            ));
         }
         if request.deadline <= self.time {
             let message = msg!(action_expired, tag);
-            return Err(CommandRefusal { state: CommandState::Expired, code: ErrorCode::Expired, message });
+            return Err(CommandRefusal {
+                state: CommandState::Expired,
+                code: ErrorCode::Expired,
+                message,
+            });
         }
-        if let Some(message) = self.find_deadlock(&request.sender, tag).filter(|_| !is_stop) {
+        if let Some(message) = self
+            .find_deadlock(&request.sender, tag)
+            .filter(|_| !is_stop)
+        {
             return Err(rejected(ErrorCode::Deadlock, message));
         }
-        let is_device_action = |record: &&Arc<TagCommand>| record.kind == CommandKind::Action && record.tag.device() == tag.device();
+        let is_device_action = |record: &&Arc<TagCommand>| {
+            record.kind == CommandKind::Action && record.tag.device() == tag.device()
+        };
         // Other actions must not crowd out a stop.
-        if self.outstanding(tag.segment()).filter(is_device_action).filter(|record| !is_stop || record.tag == *tag).count() >= ACTIONS_MAX {
+        if self
+            .outstanding(tag.segment())
+            .filter(is_device_action)
+            .filter(|record| !is_stop || record.tag == *tag)
+            .count()
+            >= ACTIONS_MAX
+        {
             let message = msg!(too_many_actions, ACTIONS_MAX, tag.device());
             return Err(rejected(ErrorCode::TooManyActions, message));
         }
@@ -143,7 +226,11 @@ impl Machine {
     ) -> Arc<TagCommand> {
         let (accepted, state, error) = match outcome {
             Ok(accepted) => (Some(accepted), CommandState::Committed, None),
-            Err(refusal) => (None, refusal.state, Some((refusal.code, self.stored(refusal.message, MESSAGE_LEN_MAX)))),
+            Err(refusal) => (
+                None,
+                refusal.state,
+                Some((refusal.code, self.stored(refusal.message, MESSAGE_LEN_MAX))),
+            ),
         };
         Arc::new(TagCommand {
             id: request.id,
@@ -163,19 +250,33 @@ impl Machine {
             ramp_per_s: None,
             probe_before: None,
             dispatched_epoch: None,
-            call: ActionCall { arguments: request.arguments, sender: request.sender, ..ActionCall::default() },
+            call: ActionCall {
+                arguments: request.arguments,
+                sender: request.sender,
+                ..ActionCall::default()
+            },
         })
     }
 
     /// Returns the value that an action writes if the request has none: true, or 1.
     pub(super) fn default_action_value(&self, tag: &TagPath) -> Value {
-        let is_bool = self.site.tag(tag).is_none_or(|(_, spec)| spec.value_type == ValueType::Bool);
-        if is_bool { Value::Bool(true) } else { Value::U64(1) }
+        let is_bool = self
+            .site
+            .tag(tag)
+            .is_none_or(|(_, spec)| spec.value_type == ValueType::Bool);
+        if is_bool {
+            Value::Bool(true)
+        } else {
+            Value::U64(1)
+        }
     }
 
-    /// Ends the outstanding actions of removed tags. An action that was started may have been executed, so its outcome is unknown.
+    /// Ends the outstanding actions of removed tags. An action that was started may have been
+    /// executed, so its outcome is unknown.
     pub(crate) fn drop_removed_actions(&mut self, effects: &mut Vec<Effect>) {
-        let is_unconfigured = |record: &&Arc<TagCommand>| record.kind == CommandKind::Action && self.site.tag(&record.tag).is_none();
+        let is_unconfigured = |record: &&Arc<TagCommand>| {
+            record.kind == CommandKind::Action && self.site.tag(&record.tag).is_none()
+        };
         let unconfigured: BTreeMap<CommandId, _> = self
             .commands
             .all_outstanding()
@@ -191,16 +292,26 @@ impl Machine {
         }
     }
 
-    /// Returns the `written` actions of tags that have gained or lost their `verify`. All stored commands are scanned only if there is such
-    /// a tag, because the scan delays the following entries.
+    /// Returns the `written` actions of tags that have gained or lost their `verify`. All stored
+    /// commands are scanned only if there is such a tag, because the scan delays the following
+    /// entries.
     pub(crate) fn actions_with_changed_verify(&self, previous: &SiteSpec) -> Vec<CommandId> {
-        let verified =
-            |site: &SiteSpec| site.tags().filter(|(_, _, tag)| tag.verify.is_some()).map(|(path, ..)| path).collect::<BTreeSet<_>>();
+        let verified = |site: &SiteSpec| {
+            site.tags()
+                .filter(|(_, _, tag)| tag.verify.is_some())
+                .map(|(path, ..)| path)
+                .collect::<BTreeSet<_>>()
+        };
         let changed = &verified(previous) ^ &verified(&self.site);
         if changed.is_empty() {
             return Vec::new();
         }
         let is_written = |record: &&Arc<TagCommand>| record.state() == CommandState::Written;
-        self.commands.actions().filter(is_written).filter(|record| changed.contains(&record.tag)).map(|record| record.id).collect()
+        self.commands
+            .actions()
+            .filter(is_written)
+            .filter(|record| changed.contains(&record.tag))
+            .map(|record| record.id)
+            .collect()
     }
 }

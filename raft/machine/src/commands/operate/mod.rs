@@ -1,4 +1,5 @@
-//! Tag operations other than plain setpoints: actions, cancellation, ramp operations and selections.
+//! Tag operations other than plain setpoints: actions, cancellation, ramp operations and
+//! selections.
 //!
 //! ```text
 //!   Action --------> validated like a setpoint --> committed --> the owner reports its intent: dispatched --> outcome
@@ -53,22 +54,30 @@ pub struct OperateState {
 }
 
 impl OperateState {
-    /// Drops the ramps and selections of tags that were removed, or whose new configuration does not support them.
+    /// Drops the ramps and selections of tags that were removed, or whose new configuration does
+    /// not support them.
     pub(crate) fn drop_unconfigured(&mut self, site: &SiteSpec) {
         self.ramps.retain(|tag, _| can_ramp(site, tag));
         self.selections.retain(|tag, _| needs_selection(site, tag));
     }
 
-    /// Returns the first tag with a ramp or a selection that its configuration does not support, or that is not configured.
+    /// Returns the first tag with a ramp or a selection that its configuration does not support, or
+    /// that is not configured.
     pub(crate) fn first_unconfigured(&self, site: &SiteSpec) -> Option<&TagPath> {
         let ramp = self.ramps.keys().find(|tag| !can_ramp(site, tag));
-        ramp.or_else(|| self.selections.keys().find(|tag| !needs_selection(site, tag)))
+        ramp.or_else(|| {
+            self.selections
+                .keys()
+                .find(|tag| !needs_selection(site, tag))
+        })
     }
 }
 
 fn can_ramp(site: &SiteSpec, tag: &TagPath) -> bool {
-    let is_writable_number = |spec: &TagSpec| spec.access.is_writable() && spec.value_type.is_number();
-    site.tag(tag).is_some_and(|(_, spec)| is_writable_number(spec))
+    let is_writable_number =
+        |spec: &TagSpec| spec.access.is_writable() && spec.value_type.is_number();
+    site.tag(tag)
+        .is_some_and(|(_, spec)| is_writable_number(spec))
 }
 
 fn needs_selection(site: &SiteSpec, tag: &TagPath) -> bool {
@@ -76,8 +85,19 @@ fn needs_selection(site: &SiteSpec, tag: &TagPath) -> bool {
 }
 
 impl Machine {
-    pub(crate) fn operate_command(&mut self, command: OperateCommand, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
-        let OperateCommand::ReportRamp { node, segment, epoch, tag, command, progress } = command;
+    pub(crate) fn operate_command(
+        &mut self,
+        command: OperateCommand,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
+        let OperateCommand::ReportRamp {
+            node,
+            segment,
+            epoch,
+            tag,
+            command,
+            progress,
+        } = command;
         self.report_ramp((node, &segment, epoch), (&tag, &command), progress, effects)
     }
 }

@@ -1,4 +1,5 @@
-//! The replicated state of ramps: which setpoint is approached in steps, from which value, and whether a user has paused or stopped it.
+//! The replicated state of ramps: which setpoint is approached in steps, from which value, and
+//! whether a user has paused or stopped it.
 //!
 //! ```text
 //!              Started                      the command is written
@@ -11,10 +12,11 @@
 //!   a newer setpoint, or an end before the target: the ramp is removed
 //! ```
 //!
-//! The state machine decides on users' ramp operations, and the owner checks the state before each step. So the next owner of the segment
-//! keeps a paused ramp paused, and continues a running ramp from the device's reading. The owner's reports only give the ramp's position.
-//! Pausing and stopping need no control lock, and no interlock blocks them. Resuming writes to the device, so it is checked like a
-//! setpoint. Clients see a pause as `hold`, and a paused ramp as `held`.
+//! The state machine decides on users' ramp operations, and the owner checks the state before each
+//! step. So the next owner of the segment keeps a paused ramp paused, and continues a running ramp
+//! from the device's reading. The owner's reports only give the ramp's position. Pausing and
+//! stopping need no control lock, and no interlock blocks them. Resuming writes to the device, so
+//! it is checked like a setpoint. Clients see a pause as `hold`, and a paused ramp as `held`.
 //!
 //! The owner computes the size and the timing of the steps.
 
@@ -27,7 +29,10 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, Revision, TagPath, Timestamp, Value, msg};
+use labkeeper_model::{
+    AlarmId, CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, Revision, TagPath,
+    Timestamp, Value, msg,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +49,8 @@ pub enum RampOp {
     Resume,
     /// Ends the ramp, and makes the current value the setpoint.
     Stop,
-    /// Like `Stop`, but without a ramp it cancels the tag's unwritten commands. It needs feature level 4.
+    /// Like `Stop`, but without a ramp it cancels the tag's unwritten commands. It needs feature
+    /// level 4.
     Halt,
 }
 
@@ -108,12 +114,14 @@ impl RampState {
 pub struct Ramp {
     /// The command whose setpoint is the target.
     pub command: CommandId,
-    /// The revision that the command made. The id alone is not enough, because an evicted id may be reused.
+    /// The revision that the command made. The id alone is not enough, because an evicted id may be
+    /// reused.
     pub revision: Revision,
     pub target: Value,
     /// In the tag's units per second.
     pub rate_per_s: f64,
-    /// The reading from which the ramp was started or last resumed, and when; `None` before an owner has started it.
+    /// The reading from which the ramp was started or last resumed, and when; `None` before an
+    /// owner has started it.
     pub start: Option<(Value, Timestamp)>,
     /// The value at which the ramp is paused or was stopped.
     pub position: Option<Value>,
@@ -127,12 +135,18 @@ pub struct Ramp {
 }
 
 impl Ramp {
-    /// Estimates from the owner's last report when the ramp will reach its target; `None` if the ramp is not moving.
+    /// Estimates from the owner's last report when the ramp will reach its target; `None` if the
+    /// ramp is not moving.
     #[must_use]
     pub fn arrival(&self) -> Option<Timestamp> {
-        let (from, at) = self.start.as_ref().filter(|_| self.state == RampState::Ramping)?;
+        let (from, at) = self
+            .start
+            .as_ref()
+            .filter(|_| self.state == RampState::Ramping)?;
         let distance = (self.target.as_f64()? - from.as_f64()?).abs();
-        Some(at.saturating_add(Duration::try_from_secs_f64(distance / self.rate_per_s).unwrap_or(Duration::MAX)))
+        Some(at.saturating_add(
+            Duration::try_from_secs_f64(distance / self.rate_per_s).unwrap_or(Duration::MAX),
+        ))
     }
 
     fn belongs_to(&self, record: &TagCommand) -> bool {
@@ -141,43 +155,74 @@ impl Ramp {
 }
 
 impl Machine {
-    /// Returns the latest ramp of a tag; `None` if its setpoint is written in one step, or if no owner has started the ramp.
+    /// Returns the latest ramp of a tag; `None` if its setpoint is written in one step, or if no
+    /// owner has started the ramp.
     #[must_use]
     pub fn ramp(&self, tag: &TagPath) -> Option<&Ramp> {
         self.operate.ramps.get(tag)
     }
 
-    /// Returns the setpoints that result from a stopped ramp, each with the time of the stop. No command has set these values.
+    /// Returns the setpoints that result from a stopped ramp, each with the time of the stop. No
+    /// command has set these values.
     pub fn stopped_ramp_setpoints(&self) -> impl Iterator<Item = (&TagPath, &Value, Timestamp)> {
-        let stopped = self.operate.ramps.iter().filter(|(_, ramp)| ramp.state == RampState::Stopped);
+        let stopped = self
+            .operate
+            .ramps
+            .iter()
+            .filter(|(_, ramp)| ramp.state == RampState::Stopped);
         stopped.filter_map(|(tag, ramp)| {
-            let setpoint = self
-                .setpoints
-                .get(tag)
-                .filter(|setpoint| setpoint.revision > ramp.revision && setpoint.state != CommandState::Cancelled)?;
+            let setpoint = self.setpoints.get(tag).filter(|setpoint| {
+                setpoint.revision > ramp.revision && setpoint.state != CommandState::Cancelled
+            })?;
             Some((tag, &setpoint.value, ramp.since))
         })
     }
 
-    /// Raises `system/ramp-stalled/DEVICE` while a ramp of the device should be moving, but its tag has a write hold. This applies from
-    /// feature level 3 on.
+    /// Raises `system/ramp-stalled/DEVICE` while a ramp of the device should be moving, but its tag
+    /// has a write hold. This applies from feature level 3 on.
     pub(crate) fn update_ramp_alarms(&mut self, effects: &mut Vec<Effect>) {
         // Raising the feature level counts as a change of the nodes.
         let is_relevant = |effect: &Effect| {
-            matches!(effect, Effect::TagChanged { .. } | Effect::CommandChanged { .. } | Effect::SiteChanged | Effect::NodesChanged)
+            matches!(
+                effect,
+                Effect::TagChanged { .. }
+                    | Effect::CommandChanged { .. }
+                    | Effect::SiteChanged
+                    | Effect::NodesChanged
+            )
         };
         if self.feature_level() < FeatureLevel::Three || !effects.iter().any(is_relevant) {
             return;
         }
         // This runs after every command. Usually no tag is held, and then no ramp is visited.
-        let ramps = (!self.holds.is_empty()).then_some(&self.operate.ramps).into_iter().flatten();
+        let ramps = (!self.holds.is_empty())
+            .then_some(&self.operate.ramps)
+            .into_iter()
+            .flatten();
         let mut stalled: BTreeMap<AlarmId, Vec<Message>> = BTreeMap::new();
-        for (tag, ramp) in ramps.filter(|(tag, ramp)| ramp.state == RampState::Ramping && self.holds.contains_key(*tag)) {
-            let Some(alarm) = AlarmId::parse(&format!("{STALLED_ALARM_PREFIX}{}", tag.device())) else { continue };
-            let unit = self.site.tag(tag).map_or("", |(_, spec)| spec.unit.as_str());
-            stalled.entry(alarm).or_default().push(msg!(ramp_to, tag, text::with_unit(&text::value(&ramp.target), unit)));
+        for (tag, ramp) in ramps
+            .filter(|(tag, ramp)| ramp.state == RampState::Ramping && self.holds.contains_key(*tag))
+        {
+            let Some(alarm) = AlarmId::parse(&format!("{STALLED_ALARM_PREFIX}{}", tag.device()))
+            else {
+                continue;
+            };
+            let unit = self
+                .site
+                .tag(tag)
+                .map_or("", |(_, spec)| spec.unit.as_str());
+            stalled.entry(alarm).or_default().push(msg!(
+                ramp_to,
+                tag,
+                text::with_unit(&text::value(&ramp.target), unit)
+            ));
         }
-        for alarm in self.alarms.ids_with_prefix(STALLED_ALARM_PREFIX).into_iter().filter(|alarm| !stalled.contains_key(alarm)) {
+        for alarm in self
+            .alarms
+            .ids_with_prefix(STALLED_ALARM_PREFIX)
+            .into_iter()
+            .filter(|alarm| !stalled.contains_key(alarm))
+        {
             self.set_internal_alarm(&alarm, false, Priority::High, "", effects);
         }
         for (alarm, ramps) in stalled {
@@ -186,13 +231,29 @@ impl Machine {
         }
     }
 
-    /// Raises `system/ramp-failed/DEVICE` if a command that is about to fail is a ramp that has started. Its user may have left long ago.
-    /// Restores, programs and interlocks have their own alarms.
-    pub(crate) fn raise_ramp_failed(&mut self, id: &CommandId, cause: &Message, effects: &mut Vec<Effect>) {
-        let Some(record) = self.commands.get(id).filter(|record| record.kind == CommandKind::Setpoint) else { return };
-        let Some(((_, spec), target)) = self.site.tag(&record.tag).zip(record.accepted.as_ref()) else { return };
-        let has_started =
-            self.ramp_of(record).is_some() || (record.state() == CommandState::Dispatched && self.active_ramp(&record.tag).is_some());
+    /// Raises `system/ramp-failed/DEVICE` if a command that is about to fail is a ramp that has
+    /// started. Its user may have left long ago. Restores, programs and interlocks have their own
+    /// alarms.
+    pub(crate) fn raise_ramp_failed(
+        &mut self,
+        id: &CommandId,
+        cause: &Message,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(record) = self
+            .commands
+            .get(id)
+            .filter(|record| record.kind == CommandKind::Setpoint)
+        else {
+            return;
+        };
+        let Some(((_, spec), target)) = self.site.tag(&record.tag).zip(record.accepted.as_ref())
+        else {
+            return;
+        };
+        let has_started = self.ramp_of(record).is_some()
+            || (record.state() == CommandState::Dispatched
+                && self.active_ramp(&record.tag).is_some());
         if self.feature_level() < FeatureLevel::Four
             || !has_started
             || self.has_sender(record)
@@ -200,8 +261,16 @@ impl Machine {
         {
             return;
         }
-        let text = msg!(ramp_failed, record.tag, text::with_unit(&text::value(target), spec.unit.as_str()), cause);
-        let Some(alarm) = AlarmId::parse(&format!("system/{RAMP_FAILED}/{}", record.tag.device())) else { return };
+        let text = msg!(
+            ramp_failed,
+            record.tag,
+            text::with_unit(&text::value(target), spec.unit.as_str()),
+            cause
+        );
+        let Some(alarm) = AlarmId::parse(&format!("system/{RAMP_FAILED}/{}", record.tag.device()))
+        else {
+            return;
+        };
         // Each failure is a new occurrence with its own text.
         self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
         self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);
@@ -210,7 +279,8 @@ impl Machine {
     /// Returns the ramp of a command.
     #[must_use]
     pub fn ramp_of(&self, record: &TagCommand) -> Option<&Ramp> {
-        self.ramp(&record.tag).filter(|ramp| ramp.belongs_to(record))
+        self.ramp(&record.tag)
+            .filter(|ramp| ramp.belongs_to(record))
     }
 
     /// Pauses, resumes or stops a tag's ramp. Repeating an operation changes nothing.
@@ -227,7 +297,9 @@ impl Machine {
         let (actor, reason) = actor_and_reason;
         text::check_len("the actor", actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", reason, REASON_LEN_MAX)?;
-        let Some((record, mut ramp)) = self.active_ramp(tag) else { return self.ramp_op_without_ramp(tag, op) };
+        let Some((record, mut ramp)) = self.active_ramp(tag) else {
+            return self.ramp_op_without_ramp(tag, op);
+        };
         ramp.state = match (op, ramp.state) {
             (RampOp::Pause, RampState::Ramping) => RampState::Paused,
             (RampOp::Resume, RampState::Paused) => {
@@ -237,29 +309,50 @@ impl Machine {
             }
             (RampOp::Stop, RampState::Ramping | RampState::Paused) => RampState::Stopping,
             (RampOp::Resume, RampState::Stopping) => {
-                return Err(Rejection::new(ErrorCode::NoRamp, msg!(ramp_is_stopping, tag, ramp.by)));
+                return Err(Rejection::new(
+                    ErrorCode::NoRamp,
+                    msg!(ramp_is_stopping, tag, ramp.by),
+                ));
             }
             _ => return Ok(Reply::Command(record)),
         };
         (ramp.since, ramp.by, ramp.reason) = (self.time, actor.to_owned(), reason.to_owned());
         let detail = msg!(ramp_operation, op.as_str(), text::value(&ramp.target));
-        self.write_audit(AuditEvent { actor, action: "ramp", target: tag.as_str(), detail, reason });
-        let is_stopped = ramp.state == RampState::Stopping && self.stored_ownership(tag.segment()).owner.is_none();
+        self.write_audit(AuditEvent {
+            actor,
+            action: "ramp",
+            target: tag.as_str(),
+            detail,
+            reason,
+        });
+        let is_stopped = ramp.state == RampState::Stopping
+            && self.stored_ownership(tag.segment()).owner.is_none();
         self.operate.ramps.insert(tag.clone(), ramp);
         effects.push(Effect::TagChanged { tag: tag.clone() });
         if is_stopped {
             // The segment has no owner that could report the final value.
             self.finish_ramp_stop(tag, None, effects);
         }
-        Ok(Reply::Command(self.commands.get(&record.id).map_or(record, Arc::clone)))
+        Ok(Reply::Command(
+            self.commands.get(&record.id).map_or(record, Arc::clone),
+        ))
     }
 
-    /// Returns a tag's outstanding setpoint command and its ramp, if that setpoint is approached in steps.
+    /// Returns a tag's outstanding setpoint command and its ramp, if that setpoint is approached in
+    /// steps.
     pub(crate) fn active_ramp(&self, tag: &TagPath) -> Option<(Arc<TagCommand>, Ramp)> {
         let (_, spec) = self.site.tag(tag)?;
-        let record = self.commands.get(&self.outstanding_setpoint_command(tag)?)?;
-        let is_in_progress = matches!(record.state(), CommandState::Committed | CommandState::Dispatched);
-        let target = record.accepted.clone().filter(|target| is_in_progress && target.as_f64().is_some_and(f64::is_finite))?;
+        let record = self
+            .commands
+            .get(&self.outstanding_setpoint_command(tag)?)?;
+        let is_in_progress = matches!(
+            record.state(),
+            CommandState::Committed | CommandState::Dispatched
+        );
+        let target = record
+            .accepted
+            .clone()
+            .filter(|target| is_in_progress && target.as_f64().is_some_and(f64::is_finite))?;
         let existing = self.ramp_of(record).cloned();
         let rate_per_s = spec.ramp_rate(record.ramp_per_s)?;
         let new_ramp = || Ramp {
@@ -280,27 +373,42 @@ impl Machine {
     /// Handles an operation on a tag without an active ramp. Only the retry of a stop succeeds.
     fn ramp_op_without_ramp(&self, tag: &TagPath, op: RampOp) -> Result<Reply, Rejection> {
         if self.site.tag(tag).is_none() {
-            return Err(Rejection::new(ErrorCode::UnknownTag, msg!(unknown_tag, tag)));
+            return Err(Rejection::new(
+                ErrorCode::UnknownTag,
+                msg!(unknown_tag, tag),
+            ));
         }
-        let stopped = self.ramp(tag).filter(|ramp| op == RampOp::Stop && ramp.state == RampState::Stopped);
-        let record = stopped.and_then(|ramp| self.commands.get(&ramp.command).filter(|record| ramp.belongs_to(record)));
+        let stopped = self
+            .ramp(tag)
+            .filter(|ramp| op == RampOp::Stop && ramp.state == RampState::Stopped);
+        let record = stopped.and_then(|ramp| {
+            self.commands
+                .get(&ramp.command)
+                .filter(|record| ramp.belongs_to(record))
+        });
         let no_ramp_error = || Rejection::new(ErrorCode::NoRamp, msg!(no_ramp, tag));
-        record.map(|record| Reply::Command(Arc::clone(record))).ok_or_else(no_ramp_error)
+        record
+            .map(|record| Reply::Command(Arc::clone(record)))
+            .ok_or_else(no_ramp_error)
     }
 
-    /// Checks that the actor could set the ramp's target, because resuming writes to the device. Version 0.1 checks neither holds nor
-    /// limits here. Feature level 1 must skip these checks too, because replicas that run 0.1 apply the same entries.
+    /// Checks that the actor could set the ramp's target, because resuming writes to the device.
+    /// Version 0.1 checks neither holds nor limits here. Feature level 1 must skip these checks
+    /// too, because replicas that run 0.1 apply the same entries.
     fn check_resume(&self, record: &TagCommand, ramp: &Ramp, actor: &str) -> Result<(), Rejection> {
         let tag = &record.tag;
         let target = &ramp.target;
         let admitted = match self.site.tag(tag) {
-            Some((_, spec)) if self.feature_level() >= FeatureLevel::Two => self.admit_write((tag, spec), target, actor).map(drop),
+            Some((_, spec)) if self.feature_level() >= FeatureLevel::Two => {
+                self.admit_write((tag, spec), target, actor).map(drop)
+            }
             _ => self.check_control_and_interlocks(tag, target, actor),
         };
         admitted.map_err(|(code, message)| Rejection::new(code, message))
     }
 
-    /// Applies an owner's report on a ramp. A report about a command without an active ramp is only counted as refused.
+    /// Applies an owner's report on a ramp. A report about a command without an active ramp is only
+    /// counted as refused.
     pub(super) fn report_ramp(
         &mut self,
         reporter: (NodeId, &str, Epoch),
@@ -311,32 +419,52 @@ impl Machine {
         let (node, segment, epoch) = reporter;
         let (tag, command) = subject;
         self.require_owner(node, segment, epoch)?;
-        let active = self.active_ramp(tag).filter(|(record, _)| record.id == *command && tag.segment() == segment);
+        let active = self
+            .active_ramp(tag)
+            .filter(|(record, _)| record.id == *command && tag.segment() == segment);
         let Some((_, ramp)) = active.filter(|(_, ramp)| is_valid_progress(ramp, &progress)) else {
             return Ok(Reply::Reported { refused: 1 });
         };
         if let RampProgress::Stopped(position) = progress {
             self.finish_ramp_stop(tag, position, effects);
         } else {
-            self.operate.ramps.insert(tag.clone(), with_progress(ramp, progress, self.time));
+            self.operate
+                .ramps
+                .insert(tag.clone(), with_progress(ramp, progress, self.time));
             effects.push(Effect::TagChanged { tag: tag.clone() });
         }
         Ok(Reply::Reported { refused: 0 })
     }
 
-    /// Ends a ramp at its current value, as if that value had been requested. The setpoint gets the value under a new revision, so that no
-    /// later owner continues the ramp. If the value is unknown or is not valid as a setpoint, the setpoint stays in the `cancelled` state,
-    /// and is not written either.
-    pub(super) fn finish_ramp_stop(&mut self, tag: &TagPath, position: Option<Value>, effects: &mut Vec<Effect>) {
-        let Some(ramp) = self.operate.ramps.get(tag).cloned() else { return };
-        let position_text = position.as_ref().map_or_else(|| msg!(position_unknown), |position| msg!(at_position, text::value(position)));
+    /// Ends a ramp at its current value, as if that value had been requested. The setpoint gets the
+    /// value under a new revision, so that no later owner continues the ramp. If the value is
+    /// unknown or is not valid as a setpoint, the setpoint stays in the `cancelled` state, and is
+    /// not written either.
+    pub(super) fn finish_ramp_stop(
+        &mut self,
+        tag: &TagPath,
+        position: Option<Value>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(ramp) = self.operate.ramps.get(tag).cloned() else {
+            return;
+        };
+        let position_text = position.as_ref().map_or_else(
+            || msg!(position_unknown),
+            |position| msg!(at_position, text::value(position)),
+        );
         self.end_command(
             &ramp.command,
             CommandState::Cancelled,
-            (ErrorCode::Cancelled, msg!(ramp_stopped_by, ramp.by, position_text)),
+            (
+                ErrorCode::Cancelled,
+                msg!(ramp_stopped_by, ramp.by, position_text),
+            ),
             effects,
         );
-        let accepted = position.as_ref().and_then(|position| self.site.tag(tag)?.1.accept(position).ok());
+        let accepted = position
+            .as_ref()
+            .and_then(|position| self.site.tag(tag)?.1.accept(position).ok());
         if let (Some(value), Some(previous)) = (accepted, self.setpoints.get(tag).cloned()) {
             let event = AuditEvent {
                 actor: &ramp.by,
@@ -346,21 +474,51 @@ impl Machine {
                 reason: &ramp.reason,
             };
             self.audit_change(event, &text::value(&previous.value), &text::value(&value));
-            // The value was read from the device, so it counts as verified. The revision saturates after 2^64 changes of one tag.
+            // The value was read from the device, so it counts as verified. The revision saturates
+            // after 2^64 changes of one tag.
             let revision = previous.revision.next();
             let state = CommandState::Verified;
             let (actor, reason) = (ramp.by.clone(), ramp.reason.clone());
-            let setpoint = Setpoint { value, revision, command_id: ramp.command, actor, reason, state, time: self.new_setpoint_time() };
+            let setpoint = Setpoint {
+                value,
+                revision,
+                command_id: ramp.command,
+                actor,
+                reason,
+                state,
+                time: self.new_setpoint_time(),
+            };
             self.setpoints.insert(tag.clone(), Arc::new(setpoint));
         }
-        self.operate.ramps.insert(tag.clone(), Ramp { position, state: RampState::Stopped, since: self.time, ..ramp });
+        self.operate.ramps.insert(
+            tag.clone(),
+            Ramp {
+                position,
+                state: RampState::Stopped,
+                since: self.time,
+                ..ramp
+            },
+        );
         effects.push(Effect::TagChanged { tag: tag.clone() });
     }
 
     /// Updates a command's ramp after the command has changed its state.
     pub(crate) fn sync_ramp_with_command(&mut self, id: &CommandId) {
-        let Some(record) = self.commands.get(id).filter(|record| record.kind == CommandKind::Setpoint) else { return };
-        let Some(ramp) = self.operate.ramps.get_mut(&record.tag).filter(|ramp| ramp.belongs_to(record)) else { return };
+        let Some(record) = self
+            .commands
+            .get(id)
+            .filter(|record| record.kind == CommandKind::Setpoint)
+        else {
+            return;
+        };
+        let Some(ramp) = self
+            .operate
+            .ramps
+            .get_mut(&record.tag)
+            .filter(|ramp| ramp.belongs_to(record))
+        else {
+            return;
+        };
         match record.state() {
             CommandState::Committed | CommandState::Dispatched => {}
             CommandState::Written | CommandState::Verified | CommandState::VerifyFailed => {
@@ -373,20 +531,32 @@ impl Machine {
     }
 }
 
-/// Returns whether a report is valid: its value is a finite number that can be stored, and a stop was requested by a user.
+/// Returns whether a report is valid: its value is a finite number that can be stored, and a stop
+/// was requested by a user.
 fn is_valid_progress(ramp: &Ramp, progress: &RampProgress) -> bool {
-    let is_number = |value: &Value| is_storable(value) && value.as_f64().is_some_and(f64::is_finite);
+    let is_number =
+        |value: &Value| is_storable(value) && value.as_f64().is_some_and(f64::is_finite);
     match progress {
-        RampProgress::Started(value) | RampProgress::Paused(value) | RampProgress::Resumed(value) => is_number(value),
-        RampProgress::Stopped(at) => ramp.state == RampState::Stopping && at.as_ref().is_none_or(is_number),
+        RampProgress::Started(value)
+        | RampProgress::Paused(value)
+        | RampProgress::Resumed(value) => is_number(value),
+        RampProgress::Stopped(at) => {
+            ramp.state == RampState::Stopping && at.as_ref().is_none_or(is_number)
+        }
     }
 }
 
 /// Returns the ramp with the reported position. A report does not change the ramp's state.
 fn with_progress(ramp: Ramp, progress: RampProgress, now: Timestamp) -> Ramp {
     match progress {
-        RampProgress::Started(value) | RampProgress::Resumed(value) => Ramp { start: Some((value, now)), ..ramp },
-        RampProgress::Paused(value) => Ramp { position: Some(value), ..ramp },
+        RampProgress::Started(value) | RampProgress::Resumed(value) => Ramp {
+            start: Some((value, now)),
+            ..ramp
+        },
+        RampProgress::Paused(value) => Ramp {
+            position: Some(value),
+            ..ramp
+        },
         RampProgress::Stopped(position) => Ramp { position, ..ramp },
     }
 }

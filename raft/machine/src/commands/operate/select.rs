@@ -1,4 +1,5 @@
-//! Implements select before operate. If a tag requires it, a client first announces the tag and the value that it is about to write.
+//! Implements select before operate. If a tag requires it, a client first announces the tag and the
+//! value that it is about to write.
 //!
 //! ```text
 //!   Select{id} ──► selected: tag, value, actor, client, term ──► the command with that id ──► used
@@ -6,10 +7,11 @@
 //!                     └──► invalid: the command with that id is rejected
 //! ```
 //!
-//! A selection is made under the id of the command that will follow. So only its holder can use it, and only once, and a retry of either
-//! request is harmless. A change of leader invalidates it, because the user who confirmed it saw the state of the lab before that change. A
-//! selection needs no timer, because its expiry is checked when it is used. While it is valid, other users' selections and commands for the
-//! tag are rejected, except for the tag's safe value.
+//! A selection is made under the id of the command that will follow. So only its holder can use it,
+//! and only once, and a retry of either request is harmless. A change of leader invalidates it,
+//! because the user who confirmed it saw the state of the lab before that change. A selection needs
+//! no timer, because its expiry is checked when it is used. While it is valid, other users'
+//! selections and commands for the tag are rejected, except for the tag's safe value.
 
 use crate::audit::AuditEvent;
 use crate::cluster::feature_level::FeatureLevel;
@@ -55,7 +57,10 @@ impl Machine {
     /// Returns a tag's selection, if it has a valid one.
     #[must_use]
     pub fn selection(&self, tag: &TagPath) -> Option<&Selection> {
-        self.operate.selections.get(tag).filter(|selection| self.is_selection_valid(selection))
+        self.operate
+            .selections
+            .get(tag)
+            .filter(|selection| self.is_selection_valid(selection))
     }
 
     fn is_selection_valid(&self, selection: &Selection) -> bool {
@@ -72,13 +77,19 @@ impl Machine {
         let SelectionRequest { id, tag, .. } = &request;
         let RequestOrigin { actor, client, .. } = &origin;
         if self.commands.get(id).is_some() {
-            return Err(Rejection::new(ErrorCode::CommandIdReused, msg!(command_already_sent, id)));
+            return Err(Rejection::new(
+                ErrorCode::CommandIdReused,
+                msg!(command_already_sent, id),
+            ));
         }
         let (value, duration) = self.validate_selection(&request, &origin)?;
         if let Some(current) = self.selection(tag) {
             let is_own = (&current.actor, &current.client) == (actor, client);
             if !is_own {
-                return Err(Rejection::new(ErrorCode::SelectionOfOther, describe_selection(tag, current)));
+                return Err(Rejection::new(
+                    ErrorCode::SelectionOfOther,
+                    describe_selection(tag, current),
+                ));
             }
             if current.id == *id && is_same_value(&current.value, &value) {
                 return Ok(Reply::Done);
@@ -86,75 +97,172 @@ impl Machine {
         }
         let until = self.time.saturating_add(duration);
         let detail = msg!(selected, text::value(&value), text::duration(duration));
-        self.write_audit(AuditEvent { actor, action: "select", target: tag.as_str(), detail, reason: "" });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "select",
+            target: tag.as_str(),
+            detail,
+            reason: "",
+        });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         let SelectionRequest { id, tag, .. } = request;
         let RequestOrigin { actor, client, .. } = origin;
-        self.operate.selections.insert(tag, Selection { id, value, actor, client, until, term: self.term, countersigned_by: None });
+        self.operate.selections.insert(
+            tag,
+            Selection {
+                id,
+                value,
+                actor,
+                client,
+                until,
+                term: self.term,
+                countersigned_by: None,
+            },
+        );
         Ok(Reply::Done)
     }
 
-    /// Validates a selection like a command. Returns the value converted to the tag's type, and the duration of the selection.
-    fn validate_selection(&self, request: &SelectionRequest, origin: &RequestOrigin) -> Result<(Value, Duration), Rejection> {
+    /// Validates a selection like a command. Returns the value converted to the tag's type, and the
+    /// duration of the selection.
+    fn validate_selection(
+        &self,
+        request: &SelectionRequest,
+        origin: &RequestOrigin,
+    ) -> Result<(Value, Duration), Rejection> {
         let refused = |(code, message)| Rejection::new(code, message);
         let tag = &request.tag;
-        let (_, spec) = self.site.tag(tag).ok_or_else(|| refused((ErrorCode::UnknownTag, msg!(unknown_tag, tag))))?;
-        let not_needed = || refused((ErrorCode::SelectionNotTaken, msg!(selection_not_needed, tag)));
+        let (_, spec) = self
+            .site
+            .tag(tag)
+            .ok_or_else(|| refused((ErrorCode::UnknownTag, msg!(unknown_tag, tag))))?;
+        let not_needed = || {
+            refused((
+                ErrorCode::SelectionNotTaken,
+                msg!(selection_not_needed, tag),
+            ))
+        };
         let duration = spec.select.ok_or_else(not_needed)?;
-        let default = || spec.has_default_value().then(|| self.default_action_value(tag));
+        let default = || {
+            spec.has_default_value()
+                .then(|| self.default_action_value(tag))
+        };
         let missing = || refused((ErrorCode::BadRequest, msg!(selection_value_missing, tag)));
         let requested = request.value.clone().or_else(default).ok_or_else(missing)?;
-        let value = self.admit_write((tag, spec), &requested, &origin.actor).map_err(|(code, message)| match self.holds.get(tag) {
-            // This is the message of version 0.1. Replicas that run 0.1 must write the same audit entry.
-            Some(hold) if code == ErrorCode::Held && self.feature_level() < FeatureLevel::Two => {
-                refused((code, msg!(tag_held, tag, hold.epoch)))
-            }
-            _ => refused((code, message)),
-        })?;
+        let value = self
+            .admit_write((tag, spec), &requested, &origin.actor)
+            .map_err(|(code, message)| match self.holds.get(tag) {
+                // This is the message of version 0.1. Replicas that run 0.1 must write the same
+                // audit entry.
+                Some(hold)
+                    if code == ErrorCode::Held && self.feature_level() < FeatureLevel::Two =>
+                {
+                    refused((code, msg!(tag_held, tag, hold.epoch)))
+                }
+                _ => refused((code, message)),
+            })?;
         Ok((value, duration))
     }
 
-    /// Records a second user's approval of a selection. The id and the value must match, so the approval cannot apply to a selection that
-    /// has replaced the one that the user saw.
-    pub(crate) fn countersign(&mut self, request: &SelectionRequest, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    /// Records a second user's approval of a selection. The id and the value must match, so the
+    /// approval cannot apply to a selection that has replaced the one that the user saw.
+    pub(crate) fn countersign(
+        &mut self,
+        request: &SelectionRequest,
+        actor: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         let SelectionRequest { id, tag, value } = request;
-        let stale_selection = || Rejection::new(ErrorCode::StaleSelection, msg!(not_selected, tag, id));
-        let (current, (_, spec)) =
-            self.selection(tag).filter(|current| current.id == *id).zip(self.site.tag(tag)).ok_or_else(stale_selection)?;
+        let stale_selection =
+            || Rejection::new(ErrorCode::StaleSelection, msg!(not_selected, tag, id));
+        let (current, (_, spec)) = self
+            .selection(tag)
+            .filter(|current| current.id == *id)
+            .zip(self.site.tag(tag))
+            .ok_or_else(stale_selection)?;
         if !spec.two_person {
-            return Err(Rejection::new(ErrorCode::BadRequest, msg!(second_person_not_needed, tag)));
+            return Err(Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(second_person_not_needed, tag),
+            ));
         }
         if current.actor == actor {
-            return Err(Rejection::new(ErrorCode::CannotCountersign, msg!(cannot_countersign_own, actor, tag)));
+            return Err(Rejection::new(
+                ErrorCode::CannotCountersign,
+                msg!(cannot_countersign_own, actor, tag),
+            ));
         }
-        let missing = || Rejection::new(ErrorCode::BadRequest, msg!(countersigned_value_missing, tag));
-        let requested = value.clone().or_else(|| spec.has_default_value().then(|| self.default_action_value(tag))).ok_or_else(missing)?;
+        let missing = || {
+            Rejection::new(
+                ErrorCode::BadRequest,
+                msg!(countersigned_value_missing, tag),
+            )
+        };
+        let requested = value
+            .clone()
+            .or_else(|| {
+                spec.has_default_value()
+                    .then(|| self.default_action_value(tag))
+            })
+            .ok_or_else(missing)?;
         let agreed = spec.accept(&requested).unwrap_or(requested);
-        check_value(tag, current, &agreed).map_err(|(code, message)| Rejection::new(code, message))?;
+        check_value(tag, current, &agreed)
+            .map_err(|(code, message)| Rejection::new(code, message))?;
         if current.countersigned_by.is_none() {
             let detail = msg!(countersigned, text::value(&agreed), current.actor);
-            let signed = Selection { countersigned_by: Some(actor.to_owned()), ..current.clone() };
+            let signed = Selection {
+                countersigned_by: Some(actor.to_owned()),
+                ..current.clone()
+            };
             self.operate.selections.insert(tag.clone(), signed);
-            self.write_audit(AuditEvent { actor, action: "select", target: tag.as_str(), detail, reason: "" });
+            self.write_audit(AuditEvent {
+                actor,
+                action: "select",
+                target: tag.as_str(),
+                detail,
+                reason: "",
+            });
             effects.push(Effect::TagChanged { tag: tag.clone() });
         }
         Ok(Reply::Done)
     }
 
     /// Cancels a selection. Succeeds if there is none with this id, so that a retry is harmless.
-    pub(crate) fn deselect(&mut self, id: &CommandId, tag: &TagPath, actor: &str, effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    pub(crate) fn deselect(
+        &mut self,
+        id: &CommandId,
+        tag: &TagPath,
+        actor: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         text::check_len("the actor", actor, ACTOR_LEN_MAX)?;
-        let Some(current) = self.operate.selections.get(tag).filter(|current| current.id == *id) else { return Ok(Reply::Done) };
+        let Some(current) = self
+            .operate
+            .selections
+            .get(tag)
+            .filter(|current| current.id == *id)
+        else {
+            return Ok(Reply::Done);
+        };
         if current.actor != actor {
-            return Err(Rejection::new(ErrorCode::SelectionOfOther, describe_selection(tag, current)));
+            return Err(Rejection::new(
+                ErrorCode::SelectionOfOther,
+                describe_selection(tag, current),
+            ));
         }
         self.operate.selections.remove(tag);
-        self.write_audit(AuditEvent { actor, action: "select", target: tag.as_str(), detail: msg!(deselected), reason: "" });
+        self.write_audit(AuditEvent {
+            actor,
+            action: "select",
+            target: tag.as_str(),
+            detail: msg!(deselected),
+            reason: "",
+        });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         Ok(Reply::Done)
     }
 
-    /// Checks that a command has the selection that its tag requires. The safe value never needs one.
+    /// Checks that a command has the selection that its tag requires. The safe value never needs
+    /// one.
     ///
     /// # Errors
     /// Returns the code and message if the command needs a selection and has no matching one.
@@ -169,64 +277,117 @@ impl Machine {
             return Ok(());
         }
         let selection_needed = || (ErrorCode::SelectionNeeded, msg!(selection_needed, tag, id));
-        let current = self.operate.selections.get(tag).ok_or_else(selection_needed)?;
+        let current = self
+            .operate
+            .selections
+            .get(tag)
+            .ok_or_else(selection_needed)?;
         let is_valid = self.is_selection_valid(current);
         if is_valid && current.actor != actor {
-            return Err((ErrorCode::SelectionOfOther, describe_selection(tag, current)));
+            return Err((
+                ErrorCode::SelectionOfOther,
+                describe_selection(tag, current),
+            ));
         }
         if current.id != *id {
             return Err(selection_needed());
         }
         if !is_valid {
             let until = text::time_of_day(current.until);
-            let reason = if current.term == self.term { msg!(selection_expired, until) } else { msg!(leader_changed) };
-            return Err((ErrorCode::StaleSelection, msg!(selection_invalid, tag, reason)));
+            let reason = if current.term == self.term {
+                msg!(selection_expired, until)
+            } else {
+                msg!(leader_changed)
+            };
+            return Err((
+                ErrorCode::StaleSelection,
+                msg!(selection_invalid, tag, reason),
+            ));
         }
         check_value(tag, current, value)?;
-        // The actor must be an authenticated user. Otherwise the person who countersigned could send the command under a claimed name, as
-        // root, or with a token of the site.
-        let user = || self.access.credentials.get(&self.audit_identity.as_ref()?.credential?)?.user.as_ref();
+        // The actor must be an authenticated user. Otherwise the person who countersigned could
+        // send the command under a claimed name, as root, or with a token of the site.
+        let user = || {
+            self.access
+                .credentials
+                .get(&self.audit_identity.as_ref()?.credential?)?
+                .user
+                .as_ref()
+        };
         if spec.two_person && user().is_none() {
-            return Err((ErrorCode::Forbidden, msg!(two_person_needs_user, tag, actor)));
+            return Err((
+                ErrorCode::Forbidden,
+                msg!(two_person_needs_user, tag, actor),
+            ));
         }
         if spec.two_person && current.countersigned_by.is_none() {
-            return Err((ErrorCode::CountersignatureNeeded, msg!(countersignature_needed, tag)));
+            return Err((
+                ErrorCode::CountersignatureNeeded,
+                msg!(countersignature_needed, tag),
+            ));
         }
         Ok(())
     }
 
     /// Removes the selection that was made for a command, whether or not the command was accepted.
     pub(crate) fn consume_selection(&mut self, tag: &TagPath, id: &CommandId) {
-        if self.operate.selections.get(tag).is_some_and(|current| current.id == *id) {
+        if self
+            .operate
+            .selections
+            .get(tag)
+            .is_some_and(|current| current.id == *id)
+        {
             self.operate.selections.remove(tag);
         }
     }
 
-    /// Explains what the selection rule means for this actor's commands to a tag. Returns the error code, if any, and a message; `None` if
-    /// the tag needs no selection.
-    pub(crate) fn describe_selection_rule(&self, tag: &TagPath, spec: &TagSpec, actor: &str) -> Option<(Option<ErrorCode>, Message)> {
+    /// Explains what the selection rule means for this actor's commands to a tag. Returns the error
+    /// code, if any, and a message; `None` if the tag needs no selection.
+    pub(crate) fn describe_selection_rule(
+        &self,
+        tag: &TagPath,
+        spec: &TagSpec,
+        actor: &str,
+    ) -> Option<(Option<ErrorCode>, Message)> {
         spec.select?;
         let other_users_selection = self.selection(tag).filter(|current| current.actor != actor);
-        let countersign_clause = if spec.two_person { msg!(and_countersigned) } else { Message::default() };
+        let countersign_clause = if spec.two_person {
+            msg!(and_countersigned)
+        } else {
+            Message::default()
+        };
         let general_rule = || (None, msg!(selection_rule, tag, countersign_clause));
-        Some(
-            other_users_selection
-                .map_or_else(general_rule, |current| (Some(ErrorCode::SelectionOfOther), describe_selection(tag, current))),
-        )
+        Some(other_users_selection.map_or_else(general_rule, |current| {
+            (
+                Some(ErrorCode::SelectionOfOther),
+                describe_selection(tag, current),
+            )
+        }))
     }
 }
 
-fn check_value(tag: &TagPath, selection: &Selection, value: &Value) -> Result<(), (ErrorCode, Message)> {
+fn check_value(
+    tag: &TagPath,
+    selection: &Selection,
+    value: &Value,
+) -> Result<(), (ErrorCode, Message)> {
     if is_same_value(&selection.value, value) {
         return Ok(());
     }
-    let [selected, requested] = [&selection.value, value].map(|value| text::truncate(text::value(value), 100));
-    Err((ErrorCode::SelectionMismatch, msg!(selection_mismatch, tag, selected, requested)))
+    let [selected, requested] =
+        [&selection.value, value].map(|value| text::truncate(text::value(value), 100));
+    Err((
+        ErrorCode::SelectionMismatch,
+        msg!(selection_mismatch, tag, selected, requested),
+    ))
 }
 
 fn check_request(request: &SelectionRequest, origin: &RequestOrigin) -> Result<(), Rejection> {
     if request.id == CommandId([0; 16]) {
-        return Err(Rejection::new(ErrorCode::BadCommandId, msg!(command_id_is_zero)));
+        return Err(Rejection::new(
+            ErrorCode::BadCommandId,
+            msg!(command_id_is_zero),
+        ));
     }
     text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
     text::check_len("the client", &origin.client, CLIENT_LEN_MAX)?;
@@ -237,6 +398,16 @@ fn check_request(request: &SelectionRequest, origin: &RequestOrigin) -> Result<(
 }
 
 fn describe_selection(tag: &TagPath, selection: &Selection) -> Message {
-    let client_suffix = if selection.client.is_empty() { Message::default() } else { msg!(through_client, selection.client) };
-    msg!(selected_by, tag, selection.actor, client_suffix, text::time_of_day(selection.until))
+    let client_suffix = if selection.client.is_empty() {
+        Message::default()
+    } else {
+        msg!(through_client, selection.client)
+    };
+    msg!(
+        selected_by,
+        tag,
+        selection.actor,
+        client_suffix,
+        text::time_of_day(selection.until)
+    )
 }

@@ -1,5 +1,6 @@
-//! Stops a tag. A stop is an ordinary action that a setpoint names as its `stop`. The entry that commits it also ends the commands that
-//! could start the move again, so no owner sends them afterwards. All of this applies from feature level 4 on.
+//! Stops a tag. A stop is an ordinary action that a setpoint names as its `stop`. The entry that
+//! commits it also ends the commands that could start the move again, so no owner sends them
+//! afterwards. All of this applies from feature level 4 on.
 
 use super::{RampOp, RampState};
 use crate::audit::AuditEvent;
@@ -14,38 +15,70 @@ impl Machine {
     /// Returns the stop action of a setpoint.
     #[must_use]
     pub fn stop_action(&self, setpoint: &TagPath) -> Option<TagPath> {
-        self.site.stop_action(setpoint).filter(|_| self.feature_level() >= FeatureLevel::Four)
+        self.site
+            .stop_action(setpoint)
+            .filter(|_| self.feature_level() >= FeatureLevel::Four)
     }
 
-    /// Returns whether a command is a stop. It then overtakes other commands, and no hold, control lock or interlock blocks it.
+    /// Returns whether a command is a stop. It then overtakes other commands, and no hold, control
+    /// lock or interlock blocks it.
     #[must_use]
     pub fn is_stop(&self, record: &TagCommand) -> bool {
-        record.kind == CommandKind::Action && self.accept_as_stop(&record.tag, Some(&record.requested), &record.call.arguments).is_some()
+        record.kind == CommandKind::Action
+            && self
+                .accept_as_stop(&record.tag, Some(&record.requested), &record.call.arguments)
+                .is_some()
     }
 
-    /// Returns the value to write if a request for an action is a stop. With another value or with arguments, it could do anything.
+    /// Returns the value to write if a request for an action is a stop. With another value or with
+    /// arguments, it could do anything.
     #[must_use]
-    pub fn accept_as_stop(&self, tag: &TagPath, value: Option<&Value>, arguments: &str) -> Option<Value> {
-        let (_, spec) = self.site.tag(tag).filter(|_| self.feature_level() >= FeatureLevel::Four && arguments.is_empty())?;
-        let accepted = spec.stop_value().filter(|stop| value.is_none_or(|value| spec.accept(value).as_ref() == Ok(stop)))?;
+    pub fn accept_as_stop(
+        &self,
+        tag: &TagPath,
+        value: Option<&Value>,
+        arguments: &str,
+    ) -> Option<Value> {
+        let (_, spec) = self
+            .site
+            .tag(tag)
+            .filter(|_| self.feature_level() >= FeatureLevel::Four && arguments.is_empty())?;
+        let accepted = spec
+            .stop_value()
+            .filter(|stop| value.is_none_or(|value| spec.accept(value).as_ref() == Ok(stop)))?;
         (!self.site.stopped_by(tag).is_empty()).then_some(accepted)
     }
 
-    /// Ends the commands that a stop overtakes. These include the device's actions, because any of them may start a move.
+    /// Ends the commands that a stop overtakes. These include the device's actions, because any of
+    /// them may start a move.
     pub(crate) fn cancel_for_stop(&mut self, stop: &TagCommand, effects: &mut Vec<Effect>) {
         let setpoints = self.site.stopped_by(&stop.tag);
         for tag in &setpoints {
             self.cancel_move(tag, (&stop.actor, &stop.reason), effects);
         }
-        let is_affected = |tag: &TagPath| setpoints.iter().any(|setpoint| setpoint.device() == tag.device());
+        let is_affected = |tag: &TagPath| {
+            setpoints
+                .iter()
+                .any(|setpoint| setpoint.device() == tag.device())
+        };
         self.cancel_actions(stop.tag.segment(), is_affected, &stop.actor, effects);
     }
 
-    /// Cancels the setpoint of a tag whose device is being stopped, unless the device is known to have arrived.
-    pub(crate) fn cancel_move(&mut self, tag: &TagPath, (actor, reason): (&str, &str), effects: &mut Vec<Effect>) {
+    /// Cancels the setpoint of a tag whose device is being stopped, unless the device is known to
+    /// have arrived.
+    pub(crate) fn cancel_move(
+        &mut self,
+        tag: &TagPath,
+        (actor, reason): (&str, &str),
+        effects: &mut Vec<Effect>,
+    ) {
         if self.outstanding_setpoint_command(tag).is_some()
-            && self.ramp_op(tag, RampOp::Stop, (actor, reason), effects).is_ok()
-            && self.ramp(tag).is_some_and(|ramp| ramp.state == RampState::Stopping)
+            && self
+                .ramp_op(tag, RampOp::Stop, (actor, reason), effects)
+                .is_ok()
+            && self
+                .ramp(tag)
+                .is_some_and(|ramp| ramp.state == RampState::Stopping)
         {
             // The device may lag behind the ramp, so its last step must not become the setpoint.
             self.finish_ramp_stop(tag, None, effects);
@@ -54,16 +87,31 @@ impl Machine {
             self.end_command(&id, CommandState::Cancelled, stopped_by(actor), effects);
         }
         let has_evidence = self.site.tag(tag).is_some_and(|(_, spec)| {
-            spec.done.is_some() || spec.verify.as_ref().is_some_and(|verify| verify.readback.as_str() != tag.tag())
+            spec.done.is_some()
+                || spec
+                    .verify
+                    .as_ref()
+                    .is_some_and(|verify| verify.readback.as_str() != tag.tag())
         });
-        if !has_evidence || self.drifts.contains_key(tag) || self.ramp(tag).is_some_and(|ramp| ramp.state == RampState::Stopped) {
+        if !has_evidence
+            || self.drifts.contains_key(tag)
+            || self
+                .ramp(tag)
+                .is_some_and(|ramp| ramp.state == RampState::Stopped)
+        {
             self.withdraw_setpoint(tag, effects);
         }
         self.end_policy_ramp(tag, effects);
     }
 
-    /// Ends Labkeeper's own writes to a tag that has no stop action. A written setpoint stays open, because the device continues.
-    pub(super) fn halt(&mut self, tag: &TagPath, (actor, reason): (&str, &str), effects: &mut Vec<Effect>) -> Result<Reply, Rejection> {
+    /// Ends Labkeeper's own writes to a tag that has no stop action. A written setpoint stays open,
+    /// because the device continues.
+    pub(super) fn halt(
+        &mut self,
+        tag: &TagPath,
+        (actor, reason): (&str, &str),
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Rejection> {
         match self.ramp_op(tag, RampOp::Stop, (actor, reason), effects) {
             Err(rejection) if rejection.code == ErrorCode::NoRamp => {}
             Err(rejection) => return Err(rejection),
@@ -71,35 +119,53 @@ impl Machine {
             Ok(_) => {}
         }
         let effects_before = effects.len();
-        let is_unwritten = self.setpoints.get(tag).is_some_and(|setpoint| setpoint.state != CommandState::Written);
-        if let Some(id) = self.outstanding_setpoint_command(tag).filter(|_| is_unwritten) {
+        let is_unwritten = self
+            .setpoints
+            .get(tag)
+            .is_some_and(|setpoint| setpoint.state != CommandState::Written);
+        if let Some(id) = self
+            .outstanding_setpoint_command(tag)
+            .filter(|_| is_unwritten)
+        {
             self.end_command(&id, CommandState::Cancelled, stopped_by(actor), effects);
         }
         self.cancel_actions(tag.segment(), |action| action == tag, actor, effects);
         self.end_policy_ramp(tag, effects);
         if effects.len() > effects_before {
-            self.write_audit(AuditEvent { actor, action: "ramp", target: tag.as_str(), detail: msg!(writes_cancelled), reason });
+            self.write_audit(AuditEvent {
+                actor,
+                action: "ramp",
+                target: tag.as_str(),
+                detail: msg!(writes_cancelled),
+                reason,
+            });
         }
         Ok(Reply::Done)
     }
 
-    /// Marks a setpoint whose command has succeeded as cancelled. No takeover policy writes it again.
+    /// Marks a setpoint whose command has succeeded as cancelled. No takeover policy writes it
+    /// again.
     fn withdraw_setpoint(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
         if let Some(setpoint) = self.setpoints.get_mut(tag)
-            && matches!(setpoint.state, CommandState::Written | CommandState::Verified)
+            && matches!(
+                setpoint.state,
+                CommandState::Written | CommandState::Verified
+            )
         {
             let setpoint = Arc::make_mut(setpoint);
-            (setpoint.state, setpoint.revision) = (CommandState::Cancelled, setpoint.revision.next());
+            (setpoint.state, setpoint.revision) =
+                (CommandState::Cancelled, setpoint.revision.next());
             effects.push(Effect::TagChanged { tag: tag.clone() });
         }
     }
 
-    /// Gives the setpoint a new revision if a new owner may be ramping the tag without a command. That ends such a ramp.
+    /// Gives the setpoint a new revision if a new owner may be ramping the tag without a command.
+    /// That ends such a ramp.
     fn end_policy_ramp(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
-        let has_policy_ramp = self
-            .site
-            .tag(tag)
-            .is_some_and(|(_, spec)| spec.ramp_per_s.is_some() && matches!(spec.takeover, Takeover::Reassert | Takeover::Safe));
+        let has_policy_ramp = self.site.tag(tag).is_some_and(|(_, spec)| {
+            spec.ramp_per_s.is_some()
+                && matches!(spec.takeover, Takeover::Reassert | Takeover::Safe)
+        });
         if has_policy_ramp
             && self.outstanding_setpoint_command(tag).is_none()
             && let Some(setpoint) = self.setpoints.get_mut(tag).map(Arc::make_mut)
@@ -109,15 +175,34 @@ impl Machine {
         }
     }
 
-    /// Cancels the waiting actions of some tags, and asks the started ones to stop. Only the owner knows whether it has sent those.
-    fn cancel_actions(&mut self, segment: &str, is_affected: impl Fn(&TagPath) -> bool, actor: &str, effects: &mut Vec<Effect>) {
-        let actions = self.outstanding(segment).filter(|record| record.kind == CommandKind::Action && is_affected(&record.tag));
-        let actions: Vec<_> = actions.filter(|record| !self.is_stop(record) && record.call.stop_requested_by.is_none()).cloned().collect();
+    /// Cancels the waiting actions of some tags, and asks the started ones to stop. Only the owner
+    /// knows whether it has sent those.
+    fn cancel_actions(
+        &mut self,
+        segment: &str,
+        is_affected: impl Fn(&TagPath) -> bool,
+        actor: &str,
+        effects: &mut Vec<Effect>,
+    ) {
+        let actions = self
+            .outstanding(segment)
+            .filter(|record| record.kind == CommandKind::Action && is_affected(&record.tag));
+        let actions: Vec<_> = actions
+            .filter(|record| !self.is_stop(record) && record.call.stop_requested_by.is_none())
+            .cloned()
+            .collect();
         for record in actions {
             if record.state() == CommandState::Committed {
-                self.end_command(&record.id, CommandState::Cancelled, stopped_by(actor), effects);
+                self.end_command(
+                    &record.id,
+                    CommandState::Cancelled,
+                    stopped_by(actor),
+                    effects,
+                );
             } else {
-                self.commands.update_call(&record.id, |call| call.stop_requested_by = Some(actor.to_owned()));
+                self.commands.update_call(&record.id, |call| {
+                    call.stop_requested_by = Some(actor.to_owned())
+                });
                 effects.push(Effect::CommandChanged { id: record.id });
             }
         }

@@ -1,10 +1,13 @@
-//! Generates alarm and notification commands. Most epochs, sessions and occurrences are the placeholder [`CURRENT`], which is replaced with
-//! the current value (see [`resolve`]).
+//! Generates alarm and notification commands. Most epochs, sessions and occurrences are the
+//! placeholder [`CURRENT`], which is replaced with the current value (see [`resolve`]).
 
 use super::actor;
 use super::ownership::CURRENT;
 use labkeeper_alarm::AlarmReport;
-use labkeeper_machine::{AlarmCommand, AlarmOp, ConditionReport, LogCommand, Machine, NotificationCommand, Operation, RequestOrigin};
+use labkeeper_machine::{
+    AlarmCommand, AlarmOp, ConditionReport, LogCommand, Machine, NotificationCommand, Operation,
+    RequestOrigin,
+};
 use labkeeper_model::{AlarmId, Epoch, Name, NodeId, SessionId, TagPath, Timestamp};
 use proptest::collection::vec;
 use proptest::option;
@@ -13,24 +16,73 @@ use proptest::prelude::*;
 pub(crate) fn command() -> BoxedStrategy<LogCommand> {
     let epoch = || prop_oneof![9 => Just(CURRENT), 1 => any::<u64>()];
     let segment = prop::sample::select(vec!["cryo", "cryo", "cryo", "hall", "ghost"]);
-    let report = (segment, epoch(), vec(condition_report(), 0..6)).prop_map(|(segment, epoch, reports)| {
-        LogCommand::Alarm(AlarmCommand::Report { node: NodeId(1), segment: segment.into(), epoch: Epoch(epoch), reports })
-    });
-    let node_report = (epoch(), vec((node_alarm_id(), any::<bool>(), reason()), 0..3)).prop_map(|(session, reports)| {
-        LogCommand::Alarm(AlarmCommand::ReportSystem { node: NodeId(1), session: SessionId(session), reports })
-    });
-    let health = prop::sample::select(vec!["node-stalled/a", "node-stalled/b", "node-stalled/ghost", "not-controlled/cryo", "sink/ghost"]);
+    let report =
+        (segment, epoch(), vec(condition_report(), 0..6)).prop_map(|(segment, epoch, reports)| {
+            LogCommand::Alarm(AlarmCommand::Report {
+                node: NodeId(1),
+                segment: segment.into(),
+                epoch: Epoch(epoch),
+                reports,
+            })
+        });
+    let node_report = (
+        epoch(),
+        vec((node_alarm_id(), any::<bool>(), reason()), 0..3),
+    )
+        .prop_map(|(session, reports)| {
+            LogCommand::Alarm(AlarmCommand::ReportSystem {
+                node: NodeId(1),
+                session: SessionId(session),
+                reports,
+            })
+        });
+    let health = prop::sample::select(vec![
+        "node-stalled/a",
+        "node-stalled/b",
+        "node-stalled/ghost",
+        "not-controlled/cryo",
+        "sink/ghost",
+    ]);
     let health = (health, prop::bool::weighted(0.7), reason()).prop_map(|(alarm, active, text)| {
-        let reports = vec![(AlarmId::parse(&format!("system/{alarm}")).expect("an alarm"), active, text)];
-        LogCommand::Alarm(AlarmCommand::ReportSystem { node: NodeId(1), session: SessionId(CURRENT), reports })
+        let reports = vec![(
+            AlarmId::parse(&format!("system/{alarm}")).expect("an alarm"),
+            active,
+            text,
+        )];
+        LogCommand::Alarm(AlarmCommand::ReportSystem {
+            node: NodeId(1),
+            session: SessionId(CURRENT),
+            reports,
+        })
     });
-    let of_owner = (epoch(), 0..3u8, any::<bool>(), reason()).prop_map(|(epoch, device, active, text)| {
-        let reports = vec![(AlarmId::parse(&format!("system/not-safe/d{device}")).expect("an alarm"), active, text)];
-        LogCommand::Alarm(AlarmCommand::ReportOwner { node: NodeId(1), segment: "cryo".into(), epoch: Epoch(epoch), reports })
-    });
-    let tags = || vec((0..3u8).prop_map(|device| TagPath::parse(&format!("cryo/d{device}/t0")).expect("a path")), 0..3);
+    let of_owner =
+        (epoch(), 0..3u8, any::<bool>(), reason()).prop_map(|(epoch, device, active, text)| {
+            let reports = vec![(
+                AlarmId::parse(&format!("system/not-safe/d{device}")).expect("an alarm"),
+                active,
+                text,
+            )];
+            LogCommand::Alarm(AlarmCommand::ReportOwner {
+                node: NodeId(1),
+                segment: "cryo".into(),
+                epoch: Epoch(epoch),
+                reports,
+            })
+        });
+    let tags = || {
+        vec(
+            (0..3u8)
+                .prop_map(|device| TagPath::parse(&format!("cryo/d{device}/t0")).expect("a path")),
+            0..3,
+        )
+    };
     let lease_loss = (any::<i64>(), tags(), tags()).prop_map(|(at, written, unconfirmed)| {
-        LogCommand::Alarm(AlarmCommand::ReportLeaseLoss { node: NodeId(1), at: Timestamp(at), written, unconfirmed })
+        LogCommand::Alarm(AlarmCommand::ReportLeaseLoss {
+            node: NodeId(1),
+            at: Timestamp(at),
+            written,
+            unconfirmed,
+        })
     });
     prop_oneof![20 => report, 2 => node_report, 2 => of_owner, 1 => lease_loss, 3 => health, 12 => alarm_op()].boxed()
 }
@@ -39,7 +91,8 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
 pub(crate) fn notification() -> BoxedStrategy<LogCommand> {
     let number = || prop_oneof![9 => 1..20u64, 1 => any::<u64>()];
     let attempt = prop_oneof![9 => 1..12u32, 1 => any::<u32>()];
-    let route = prop::sample::select(vec!["ops", "ops", "ghost"]).prop_map(|route| Name::new(route).expect("a name"));
+    let route = prop::sample::select(vec!["ops", "ops", "ghost"])
+        .prop_map(|route| Name::new(route).expect("a name"));
     let command = prop_oneof![
         3 => vec(number(), 0..4).prop_map(|numbers| LogCommand::Notification(NotificationCommand::Sent { numbers })),
         6 => (number(), attempt, super::text()).prop_map(|(number, attempt, error)| LogCommand::Notification(NotificationCommand::Failed { number, attempt, error })),
@@ -52,10 +105,14 @@ pub(crate) fn notification() -> BoxedStrategy<LogCommand> {
     command.boxed()
 }
 
-/// Generates alarm ids. Most belong to one tag, so that its alarms go through many transitions. The rest are alarms of other tags, device
-/// alarms and system alarms.
+/// Generates alarm ids. Most belong to one tag, so that its alarms go through many transitions. The
+/// rest are alarms of other tags, device alarms and system alarms.
 fn id() -> BoxedStrategy<AlarmId> {
-    let tag = (1..3u8, 0..3u8, prop::sample::select(vec!["high", "vital", "ghost"]))
+    let tag = (
+        1..3u8,
+        0..3u8,
+        prop::sample::select(vec!["high", "vital", "ghost"]),
+    )
         .prop_map(|(device, tag, alarm)| format!("cryo/d{device}/t{tag}/{alarm}"));
     let system = prop::sample::select(vec![
         "system/node-lost/a",
@@ -64,15 +121,22 @@ fn id() -> BoxedStrategy<AlarmId> {
         "system/quarantined/d1",
         "interlock/x/tripped",
     ]);
-    let frequent = prop::sample::select(vec!["cryo/d1/t0/high", "cryo/d1/t0/vital"]).prop_map(str::to_owned);
+    let frequent =
+        prop::sample::select(vec!["cryo/d1/t0/high", "cryo/d1/t0/vital"]).prop_map(str::to_owned);
     let text = prop_oneof![20 => frequent, 4 => tag, 2 => (1..3u8).prop_map(|device| format!("cryo/d{device}/comm-fault")), 2 => system.prop_map(str::to_owned)];
-    text.prop_map(|text| AlarmId::parse(&text).expect("an alarm")).boxed()
+    text.prop_map(|text| AlarmId::parse(&text).expect("an alarm"))
+        .boxed()
 }
 
 fn node_alarm_id() -> BoxedStrategy<AlarmId> {
-    prop::sample::select(vec!["system/clock/a", "system/disk/a", "system/clock/b", "system/node-lost/a"])
-        .prop_map(|text| AlarmId::parse(text).expect("an alarm"))
-        .boxed()
+    prop::sample::select(vec![
+        "system/clock/a",
+        "system/disk/a",
+        "system/clock/b",
+        "system/node-lost/a",
+    ])
+    .prop_map(|text| AlarmId::parse(text).expect("an alarm"))
+    .boxed()
 }
 
 fn condition_report() -> BoxedStrategy<ConditionReport> {
@@ -86,7 +150,9 @@ fn condition_report() -> BoxedStrategy<ConditionReport> {
         1 => (any::<u32>(), any::<bool>(), any::<u8>(), value()).prop_map(|(cycles, active, severity, value)| AlarmReport::Chattering { cycles, active, severity, value }),
     ];
     let at = prop_oneof![20 => (0..2_000i64).prop_map(Timestamp::from_millis), 1 => any::<i64>().prop_map(Timestamp)];
-    (id(), at, report).prop_map(|(alarm, at, report)| ConditionReport { alarm, at, report }).boxed()
+    (id(), at, report)
+        .prop_map(|(alarm, at, report)| ConditionReport { alarm, at, report })
+        .boxed()
 }
 
 fn alarm_op() -> BoxedStrategy<LogCommand> {
@@ -108,24 +174,41 @@ fn reason() -> BoxedStrategy<String> {
     prop_oneof![8 => Just("works".to_owned()), 2 => super::text()].boxed()
 }
 
-/// Replaces the placeholders with the current epoch and session, and converts time offsets into timestamps.
+/// Replaces the placeholders with the current epoch and session, and converts time offsets into
+/// timestamps.
 pub(crate) fn resolve(command: &mut AlarmCommand, machine: &Machine, now: Timestamp) {
     let from_now = |time: &mut Timestamp| time.0 = time.0.saturating_add(now.0);
     match command {
-        AlarmCommand::Report { node, segment, epoch, reports } => {
-            reports.iter_mut().for_each(|report| from_now(&mut report.at));
+        AlarmCommand::Report {
+            node,
+            segment,
+            epoch,
+            reports,
+        } => {
+            reports
+                .iter_mut()
+                .for_each(|report| from_now(&mut report.at));
             if *epoch == Epoch(CURRENT) {
                 let ownership = machine.ownership(segment);
                 (*node, *epoch) = (ownership.owner.unwrap_or(*node), ownership.epoch);
             }
         }
         AlarmCommand::ReportSystem { node, session, .. } if *session == SessionId(CURRENT) => {
-            *session = machine.session(*node).map_or(SessionId(0), |session| session.id);
+            *session = machine
+                .session(*node)
+                .map_or(SessionId(0), |session| session.id);
         }
-        AlarmCommand::ReportOwner { node, segment, epoch, .. } if *epoch == Epoch(CURRENT) => {
+        AlarmCommand::ReportOwner {
+            node,
+            segment,
+            epoch,
+            ..
+        } if *epoch == Epoch(CURRENT) => {
             let ownership = machine.ownership(segment);
             (*node, *epoch) = (ownership.owner.unwrap_or(*node), ownership.epoch);
         }
-        AlarmCommand::ReportSystem { .. } | AlarmCommand::ReportOwner { .. } | AlarmCommand::ReportLeaseLoss { .. } => {}
+        AlarmCommand::ReportSystem { .. }
+        | AlarmCommand::ReportOwner { .. }
+        | AlarmCommand::ReportLeaseLoss { .. } => {}
     }
 }

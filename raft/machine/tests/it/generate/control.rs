@@ -3,7 +3,9 @@
 use super::ownership::{node, number, segment};
 use super::{extreme_time, tag, text, value};
 use labkeeper_machine::interlocks::Verdict;
-use labkeeper_machine::{ControlOp, InterlockCommand, InterlockOp, LogCommand, Operation, RequestOrigin};
+use labkeeper_machine::{
+    ControlOp, InterlockCommand, InterlockOp, LogCommand, Operation, RequestOrigin,
+};
 use labkeeper_model::{Epoch, Name, Scope, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -43,7 +45,9 @@ fn interlock() -> BoxedStrategy<LogCommand> {
 }
 
 fn interlock_name() -> BoxedStrategy<Name> {
-    prop::sample::select(vec!["lid", "lid", "quench", "quench", "ghost"]).prop_map(|name| Name::new(name).expect("a name")).boxed()
+    prop::sample::select(vec!["lid", "lid", "quench", "quench", "ghost"])
+        .prop_map(|name| Name::new(name).expect("a name"))
+        .boxed()
 }
 
 fn verdict() -> BoxedStrategy<Verdict> {
@@ -51,8 +55,18 @@ fn verdict() -> BoxedStrategy<Verdict> {
 }
 
 fn scope() -> BoxedStrategy<Scope> {
-    let scopes = ["device/d1", "device/d1", "device/d2", "segment/cryo", "group/both", "segment/hall", "device/ghost"];
-    prop::sample::select(scopes.to_vec()).prop_map(|scope| Scope::parse(scope).expect("a scope")).boxed()
+    let scopes = [
+        "device/d1",
+        "device/d1",
+        "device/d2",
+        "segment/cryo",
+        "group/both",
+        "segment/hall",
+        "device/ghost",
+    ];
+    prop::sample::select(scopes.to_vec())
+        .prop_map(|scope| Scope::parse(scope).expect("a scope"))
+        .boxed()
 }
 
 /// Generates the name of a user who takes control or writes.

@@ -1,10 +1,12 @@
-//! Generates action, ramp and selection commands, and resolves their placeholders to the owner's epoch and the current command.
+//! Generates action, ramp and selection commands, and resolves their placeholders to the owner's
+//! epoch and the current command.
 
 use super::control::user;
 use super::ownership::{node, number, segment};
 use super::{id, tag, text, value};
 use labkeeper_machine::{
-    ActionRequest, LogCommand, Machine, OperateCommand, Operation, RampOp, RampProgress, RequestOrigin, SelectionRequest,
+    ActionRequest, LogCommand, Machine, OperateCommand, Operation, RampOp, RampProgress,
+    RequestOrigin, SelectionRequest,
 };
 use labkeeper_model::{CommandId, Epoch, Timestamp};
 use proptest::option;
@@ -43,13 +45,23 @@ fn progress() -> BoxedStrategy<RampProgress> {
     .boxed()
 }
 
-/// Makes a ramp report with the placeholder epoch come from the current owner and refer to the tag's current command.
+/// Makes a ramp report with the placeholder epoch come from the current owner and refer to the
+/// tag's current command.
 pub(crate) fn resolve(command: &mut OperateCommand, machine: &Machine) {
-    let OperateCommand::ReportRamp { node, segment, epoch, tag, command, .. } = command;
+    let OperateCommand::ReportRamp {
+        node,
+        segment,
+        epoch,
+        tag,
+        command,
+        ..
+    } = command;
     let ownership = machine.ownership(tag.segment());
     if *epoch == Epoch(super::ownership::CURRENT) {
         (*node, *epoch) = (ownership.owner.unwrap_or(*node), ownership.epoch);
         tag.segment().clone_into(segment);
-        *command = machine.setpoint(tag).map_or(CommandId([1; 16]), |setpoint| setpoint.command_id);
+        *command = machine
+            .setpoint(tag)
+            .map_or(CommandId([1; 16]), |setpoint| setpoint.command_id);
     }
 }

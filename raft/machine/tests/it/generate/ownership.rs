@@ -1,8 +1,10 @@
-//! Generates session and ownership commands, and resolves their placeholders to the sessions, renewals and epochs that the sender would
-//! know.
+//! Generates session and ownership commands, and resolves their placeholders to the sessions,
+//! renewals and epochs that the sender would know.
 
 use super::{actor, extreme_time, tag, text, value};
-use labkeeper_machine::{InterlockCommand, LogCommand, Machine, Operation, ReconcileOutcome, RequestOrigin};
+use labkeeper_machine::{
+    InterlockCommand, LogCommand, Machine, Operation, ReconcileOutcome, RequestOrigin,
+};
 use labkeeper_model::{Epoch, LeaseTerms, Name, NodeId, SessionId, Timestamp};
 use proptest::collection::vec;
 use proptest::option;
@@ -38,11 +40,13 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
 
 /// Generates a node id. A small number is a placeholder for one of the site's nodes.
 pub(super) fn node() -> BoxedStrategy<NodeId> {
-    prop_oneof![19 => 0..4u64, 1 => any::<u64>()].prop_map(NodeId).boxed()
+    prop_oneof![19 => 0..4u64, 1 => any::<u64>()]
+        .prop_map(NodeId)
+        .boxed()
 }
 
-/// Generates a session, sequence, epoch or version number. [`CURRENT`] is a placeholder (see [`resolve`]); other numbers are used as they
-/// are.
+/// Generates a session, sequence, epoch or version number. [`CURRENT`] is a placeholder (see
+/// [`resolve`]); other numbers are used as they are.
 pub(super) fn number() -> BoxedStrategy<u64> {
     prop_oneof![12 => Just(CURRENT), 2 => 0..6u64, 1 => any::<u64>()].boxed()
 }
@@ -52,7 +56,12 @@ pub(crate) const CURRENT: u64 = 7;
 
 fn terms() -> BoxedStrategy<LeaseTerms> {
     let lease = prop_oneof![9 => Just(Duration::from_millis(1_500)), 1 => any::<u64>().prop_map(Duration::from_nanos)];
-    lease.prop_map(|lease| LeaseTerms { lease, ..LeaseTerms::default() }).boxed()
+    lease
+        .prop_map(|lease| LeaseTerms {
+            lease,
+            ..LeaseTerms::default()
+        })
+        .boxed()
 }
 
 pub(super) fn segment() -> BoxedStrategy<String> {
@@ -60,36 +69,59 @@ pub(super) fn segment() -> BoxedStrategy<String> {
 }
 
 fn device() -> BoxedStrategy<Name> {
-    prop::sample::select(vec!["d1", "d2", "d9"]).prop_map(|device| Name::new(device).expect("a name")).boxed()
+    prop::sample::select(vec!["d1", "d2", "d9"])
+        .prop_map(|device| Name::new(device).expect("a name"))
+        .boxed()
 }
 
 fn reach() -> BoxedStrategy<LogCommand> {
     let device_counts = prop_oneof![6 => Just((0u32, 4u32)), 6 => Just((4, 4)), 3 => (0..5u32, Just(4u32)), 1 => any::<(u32, u32)>()];
-    (node(), number(), segment(), option::of(number()), device_counts)
-        .prop_map(|(node, session, segment, epoch, (reached, total))| LogCommand::ReportReach {
-            node,
-            session: SessionId(session),
-            segment,
-            epoch: epoch.map(Epoch),
-            reached,
-            total,
-        })
+    (
+        node(),
+        number(),
+        segment(),
+        option::of(number()),
+        device_counts,
+    )
+        .prop_map(
+            |(node, session, segment, epoch, (reached, total))| LogCommand::ReportReach {
+                node,
+                session: SessionId(session),
+                segment,
+                epoch: epoch.map(Epoch),
+                reached,
+                total,
+            },
+        )
         .boxed()
 }
 
 fn takeover() -> BoxedStrategy<LogCommand> {
     let time = || prop_oneof![8 => (-5_000..5_000i64).prop_map(Timestamp::from_millis), 1 => extreme_time()];
-    (node(), segment(), number(), time(), time(), time(), any::<u32>(), any::<u32>())
-        .prop_map(|(node, segment, epoch, connected, read, enabled, devices_reached, devices)| LogCommand::ReportTakeover {
-            node,
-            segment,
-            epoch: Epoch(epoch),
-            connected,
-            read,
-            enabled,
-            devices_reached,
-            devices,
-        })
+    (
+        node(),
+        segment(),
+        number(),
+        time(),
+        time(),
+        time(),
+        any::<u32>(),
+        any::<u32>(),
+    )
+        .prop_map(
+            |(node, segment, epoch, connected, read, enabled, devices_reached, devices)| {
+                LogCommand::ReportTakeover {
+                    node,
+                    segment,
+                    epoch: Epoch(epoch),
+                    connected,
+                    read,
+                    enabled,
+                    devices_reached,
+                    devices,
+                }
+            },
+        )
         .boxed()
 }
 
@@ -106,9 +138,14 @@ fn reconciled() -> BoxedStrategy<ReconcileOutcome> {
         .boxed()
 }
 
-/// Replaces [`CURRENT`] with the value that the sender would know, and converts time offsets from `now` into timestamps.
+/// Replaces [`CURRENT`] with the value that the sender would know, and converts time offsets from
+/// `now` into timestamps.
 pub(crate) fn resolve(command: &mut LogCommand, machine: &Machine, now: Timestamp) {
-    let session_and_seq = |node: NodeId| machine.session(node).map_or((0, 0), |session| (session.id.0, session.seq));
+    let session_and_seq = |node: NodeId| {
+        machine
+            .session(node)
+            .map_or((0, 0), |session| (session.id.0, session.seq))
+    };
     let set_current = |slot: &mut u64, current: u64| {
         if *slot == CURRENT {
             *slot = current;
@@ -138,47 +175,110 @@ pub(crate) fn resolve(command: &mut LogCommand, machine: &Machine, now: Timestam
             set_current(seq, session_and_seq(*node).1);
         }
         LogCommand::EndSession { node, session } => resolve_session(node, session),
-        LogCommand::ConfirmSite { node, session, version } => {
+        LogCommand::ConfirmSite {
+            node,
+            session,
+            version,
+        } => {
             resolve_session(node, session);
             set_current(version, machine.site_version());
         }
-        LogCommand::ReleaseSegment { node, session, segment, epoch } => {
-            let pending_release = |node: &NodeId| Some((*node, machine.segments_to_release(*node).pop()?));
-            match machine.sessions().keys().find_map(pending_release).filter(|_| *epoch == Epoch(CURRENT)) {
-                Some((owner, (owned_segment, owned_epoch))) => (*node, *segment, *epoch) = (owner, owned_segment, owned_epoch),
+        LogCommand::ReleaseSegment {
+            node,
+            session,
+            segment,
+            epoch,
+        } => {
+            let pending_release =
+                |node: &NodeId| Some((*node, machine.segments_to_release(*node).pop()?));
+            match machine
+                .sessions()
+                .keys()
+                .find_map(pending_release)
+                .filter(|_| *epoch == Epoch(CURRENT))
+            {
+                Some((owner, (owned_segment, owned_epoch))) => {
+                    (*node, *segment, *epoch) = (owner, owned_segment, owned_epoch)
+                }
                 // Occasionally, an owner releases a segment without being asked to.
                 None if *node > NodeId(2) => resolve_owner(node, segment, epoch),
                 None => {}
             }
             set_current(&mut session.0, session_and_seq(*node).0);
         }
-        LogCommand::ReportReach { node, session, segment, epoch, .. } => {
+        LogCommand::ReportReach {
+            node,
+            session,
+            segment,
+            epoch,
+            ..
+        } => {
             match epoch {
                 Some(epoch) => resolve_owner(node, segment, epoch),
                 None => *node = pick_live_node(*node, machine),
             }
             set_current(&mut session.0, session_and_seq(*node).0);
         }
-        LogCommand::ReportTakeover { node, segment, epoch, connected, read, enabled, .. } => {
+        LogCommand::ReportTakeover {
+            node,
+            segment,
+            epoch,
+            connected,
+            read,
+            enabled,
+            ..
+        } => {
             resolve_owner(node, segment, epoch);
-            [connected, read, enabled].into_iter().for_each(|time| time.0 = time.0.saturating_add(now.0));
+            [connected, read, enabled]
+                .into_iter()
+                .for_each(|time| time.0 = time.0.saturating_add(now.0));
         }
-        LogCommand::ReportReconciled { node, segment, epoch, .. } => resolve_owner(node, segment, epoch),
-        LogCommand::SetQuarantine { node, device, epoch, .. } => {
-            let segment = machine.site().devices.get(device).map_or("", |spec| spec.segment.as_str());
+        LogCommand::ReportReconciled {
+            node,
+            segment,
+            epoch,
+            ..
+        } => resolve_owner(node, segment, epoch),
+        LogCommand::SetQuarantine {
+            node,
+            device,
+            epoch,
+            ..
+        } => {
+            let segment = machine
+                .site()
+                .devices
+                .get(device)
+                .map_or("", |spec| spec.segment.as_str());
             resolve_owner(node, segment, epoch);
         }
-        LogCommand::Interlock(InterlockCommand::Report { node, segment, epoch, .. }) => resolve_owner(node, segment, epoch),
+        LogCommand::Interlock(InterlockCommand::Report {
+            node,
+            segment,
+            epoch,
+            ..
+        }) => resolve_owner(node, segment, epoch),
         _ => {}
     }
 }
 
-/// Maps a small number to a node with a live session. Node ids are log indexes, so a random number would rarely match one.
+/// Maps a small number to a node with a live session. Node ids are log indexes, so a random number
+/// would rarely match one.
 pub(crate) fn pick_live_node(number: NodeId, machine: &Machine) -> NodeId {
-    pick(number, machine.sessions().iter().filter(|(_, session)| session.alive).map(|(node, _)| *node).collect())
+    pick(
+        number,
+        machine
+            .sessions()
+            .iter()
+            .filter(|(_, session)| session.alive)
+            .map(|(node, _)| *node)
+            .collect(),
+    )
 }
 
 fn pick(number: NodeId, nodes: Vec<NodeId>) -> NodeId {
-    let index = usize::try_from(number.0).ok().filter(|number| *number < 25 && !nodes.is_empty());
+    let index = usize::try_from(number.0)
+        .ok()
+        .filter(|number| *number < 25 && !nodes.is_empty());
     index.map_or(number, |index| nodes[index % nodes.len()])
 }

@@ -1,4 +1,5 @@
-//! Generates changes to the run journal of one program. Processes take the journal from each other, and repeat earlier steps.
+//! Generates changes to the run journal of one program. Processes take the journal from each other,
+//! and repeat earlier steps.
 
 use super::{actor, text};
 use labkeeper_machine::runs::{RunAppend, RunEnd, RunStep};
@@ -19,22 +20,48 @@ pub(crate) fn with_program(mut site: SiteSpec) -> SiteSpec {
         segment: Name::new("cryo").expect("a name"),
         driver: DriverKind::Python,
         address: PythonOptions::placeholder_address(&program()),
-        python: Some(PythonOptions { code: "anneal 1.0".into(), digest, class: "Anneal".into(), ..PythonOptions::default() }),
+        python: Some(PythonOptions {
+            code: "anneal 1.0".into(),
+            digest,
+            class: "Anneal".into(),
+            ..PythonOptions::default()
+        }),
         ..DeviceSpec::default()
     };
     site.devices.insert(program(), device);
     site
 }
 
-/// Generates an append. Its attempt and its step's number are offsets, which [`resolve`] adds to those of the stored run.
+/// Generates an append. Its attempt and its step's number are offsets, which [`resolve`] adds to
+/// those of the stored run.
 pub(crate) fn command() -> BoxedStrategy<LogCommand> {
-    let attempt = prop_oneof![12 => Just(0u64), 4 => Just(1u64), 1 => Just(u64::MAX), 1 => any::<u64>()];
+    let attempt =
+        prop_oneof![12 => Just(0u64), 4 => Just(1u64), 1 => Just(u64::MAX), 1 => any::<u64>()];
     let run = prop_oneof![12 => Just("first".to_owned()), 1 => text()];
     let writer = prop_oneof![12 => Just("a".to_owned()), 1 => text()];
-    let end = text().prop_map(|message| RunEnd { state: "failed".into(), message, ..RunEnd::default() });
-    (run, attempt, writer, option::weighted(0.9, step()), option::weighted(0.03, end), actor())
+    let end = text().prop_map(|message| RunEnd {
+        state: "failed".into(),
+        message,
+        ..RunEnd::default()
+    });
+    (
+        run,
+        attempt,
+        writer,
+        option::weighted(0.9, step()),
+        option::weighted(0.03, end),
+        actor(),
+    )
         .prop_map(|(run, attempt, writer, step, end, actor)| {
-            let append = RunAppend { device: program(), run, attempt, writer, code: "v1".into(), step, end };
+            let append = RunAppend {
+                device: program(),
+                run,
+                attempt,
+                writer,
+                code: "v1".into(),
+                step,
+                end,
+            };
             Operation::AppendRun(append).into_command(RequestOrigin::new(actor, ""))
         })
         .boxed()
@@ -61,9 +88,15 @@ fn step() -> BoxedStrategy<RunStep> {
 
 pub(super) fn resolve(append: &mut RunAppend, machine: &Machine) {
     let stored = machine.program_run(&append.device);
-    append.attempt = append.attempt.wrapping_add(stored.map_or(0, |run| run.attempt));
-    let step_count = stored.filter(|run| run.id == append.run).map_or(0, |run| run.steps.len());
+    append.attempt = append
+        .attempt
+        .wrapping_add(stored.map_or(0, |run| run.attempt));
+    let step_count = stored
+        .filter(|run| run.id == append.run)
+        .map_or(0, |run| run.steps.len());
     if let Some(step) = &mut append.step {
-        step.number = step.number.wrapping_add(u32::try_from(step_count).expect("a short history"));
+        step.number = step
+            .number
+            .wrapping_add(u32::try_from(step_count).expect("a short history"));
     }
 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// The positional and `key=value` arguments of a command. The command's name is the first positional argument.
+/// The positional and `key=value` arguments of a command. The command's name is the first
+/// positional argument.
 pub(crate) struct ScriptArgs {
     pub(crate) positional: Vec<String>,
     pub(crate) keyed: BTreeMap<String, String>,
@@ -27,12 +28,19 @@ pub(crate) fn join_indented(lines: &[String]) -> Vec<String> {
 impl ScriptArgs {
     pub(crate) fn parse(command: &str) -> Result<Self, String> {
         let (first, below) = command.split_once('\n').unwrap_or((command, ""));
-        let mut args =
-            Self { positional: vec![], keyed: BTreeMap::new(), pairs: vec![], below: below.lines().map(str::to_owned).collect() };
+        let mut args = Self {
+            positional: vec![],
+            keyed: BTreeMap::new(),
+            pairs: vec![],
+            below: below.lines().map(str::to_owned).collect(),
+        };
         for word in split(first)? {
             match word.split_once('=').filter(|_| !word.starts_with('"')) {
                 Some((key, value)) => {
-                    let value = value.strip_prefix('"').and_then(|v| v.strip_suffix('"')).unwrap_or(value);
+                    let value = value
+                        .strip_prefix('"')
+                        .and_then(|v| v.strip_suffix('"'))
+                        .unwrap_or(value);
                     args.keyed.insert(key.to_owned(), value.to_owned());
                     args.pairs.push((key.to_owned(), value.to_owned()));
                 }
@@ -43,7 +51,10 @@ impl ScriptArgs {
     }
 
     pub(crate) fn arg(&self, n: usize) -> Result<&str, String> {
-        self.positional.get(n).map(String::as_str).ok_or_else(|| format!("argument {n} is missing"))
+        self.positional
+            .get(n)
+            .map(String::as_str)
+            .ok_or_else(|| format!("argument {n} is missing"))
     }
 
     pub(crate) fn key(&self, key: &str) -> Option<&str> {
@@ -51,7 +62,12 @@ impl ScriptArgs {
     }
 
     pub(crate) fn number(&self, key: &str) -> Result<Option<u64>, String> {
-        self.key(key).map(|text| text.parse().map_err(|_| format!("{key}={text} is not a number"))).transpose()
+        self.key(key)
+            .map(|text| {
+                text.parse()
+                    .map_err(|_| format!("{key}={text} is not a number"))
+            })
+            .transpose()
     }
 }
 
@@ -71,5 +87,9 @@ fn split(text: &str) -> Result<Vec<String>, String> {
     }
     parts.push(word);
     parts.retain(|word| !word.is_empty());
-    if quoted { Err("a quotation mark is not closed".into()) } else { Ok(parts) }
+    if quoted {
+        Err("a quotation mark is not closed".into())
+    } else {
+        Ok(parts)
+    }
 }

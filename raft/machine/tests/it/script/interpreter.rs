@@ -1,5 +1,5 @@
-//! Runs the commands of a script. Each command is its own log entry, unless it begins with `+`: then it shares the previous command's
-//! entry.
+//! Runs the commands of a script. Each command is its own log entry, unless it begins with `+`:
+//! then it shares the previous command's entry.
 //!
 //! ```text
 //! found NAME                      admit NAME            update NUMBER NAME          remove NUMBER          raise
@@ -13,15 +13,18 @@
 //! expire (commands)          fire (timers)          wait 5s          restart (through a dump)          show WHAT
 //! ... once=7 (sets the request id of any user operation)
 //! ```
-//! The modules `ownership`, `control`, `operate`, `alarms`, `access` and `notifications` add more commands. Time starts at 1000 s, and only
-//! `wait` advances it.
+//! The modules `ownership`, `control`, `operate`, `alarms`, `access` and `notifications` add more
+//! commands. Time starts at 1000 s, and only `wait` advances it.
 
 use super::arguments::ScriptArgs;
 use super::{access, alarms, control, notifications, operate, ownership, print, show, site_config};
 use labkeeper_machine::{
-    CommandReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin, SetpointRequest,
+    CommandReport, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation,
+    RequestOrigin, SetpointRequest,
 };
-use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, NodeId, Revision, TagPath, Timestamp, Value};
+use labkeeper_model::{
+    CommandId, CommandState, Epoch, ErrorCode, NodeId, Revision, TagPath, Timestamp, Value,
+};
 
 pub(crate) struct Interpreter {
     machine: Machine,
@@ -32,7 +35,12 @@ pub(crate) struct Interpreter {
 
 impl Default for Interpreter {
     fn default() -> Self {
-        Self { machine: Machine::new(), index: 0, time: Timestamp::from_millis(1_000_000), term: 1 }
+        Self {
+            machine: Machine::new(),
+            index: 0,
+            time: Timestamp::from_millis(1_000_000),
+            term: 1,
+        }
     }
 }
 
@@ -44,16 +52,30 @@ impl Interpreter {
     /// Runs one command and returns its output.
     pub(crate) fn run(&mut self, command: &str) -> Result<String, String> {
         if let Some(attempted) = command.strip_prefix("who-may ") {
-            let at = EntryStamp { index: self.index + 1, time: self.time, term: self.term };
-            return Ok(access::authorized_callers(&self.machine, at, &self.command(&ScriptArgs::parse(attempted)?)?));
+            let at = EntryStamp {
+                index: self.index + 1,
+                time: self.time,
+                term: self.term,
+            };
+            return Ok(access::authorized_callers(
+                &self.machine,
+                at,
+                &self.command(&ScriptArgs::parse(attempted)?)?,
+            ));
         }
         let same_entry = command.strip_prefix("+ ");
         let args = ScriptArgs::parse(same_entry.unwrap_or(command))?;
         match args.arg(0)? {
             "show" => return show::show(&self.machine, &args),
-            "plan" => return Ok(print::plan(&self.machine.plan_site(&site_config::site(&args.below)?))),
+            "plan" => {
+                return Ok(print::plan(
+                    &self.machine.plan_site(&site_config::site(&args.below)?),
+                ));
+            }
             "wait" => {
-                self.time = self.time.saturating_add(site_config::duration(args.arg(1)?)?);
+                self.time = self
+                    .time
+                    .saturating_add(site_config::duration(args.arg(1)?)?);
                 return Ok(String::new());
             }
             "lead" => {
@@ -74,7 +96,14 @@ impl Interpreter {
             command = command.with_caller(access::caller(token));
         }
         self.index += u64::from(same_entry.is_none());
-        let applied = self.machine.apply(EntryStamp { index: self.index, time: self.time, term: self.term }, command);
+        let applied = self.machine.apply(
+            EntryStamp {
+                index: self.index,
+                time: self.time,
+                term: self.term,
+            },
+            command,
+        );
         let violations = self.machine.violations();
         assert!(violations.is_empty(), "{violations:?}");
         Ok(print::applied(&applied))
@@ -82,24 +111,52 @@ impl Interpreter {
 
     fn command(&self, args: &ScriptArgs) -> Result<LogCommand, String> {
         let text = |key: &str| args.key(key).unwrap_or("").to_owned();
-        let number = |n: usize| args.arg(n)?.parse::<u64>().map_err(|error| error.to_string());
+        let number = |n: usize| {
+            args.arg(n)?
+                .parse::<u64>()
+                .map_err(|error| error.to_string())
+        };
         let level = |default: FeatureLevel| match args.key("level") {
-            Some(text) => text.parse().ok().and_then(FeatureLevel::from_number).ok_or(format!("level={text} is not a feature level")),
+            Some(text) => text
+                .parse()
+                .ok()
+                .and_then(FeatureLevel::from_number)
+                .ok_or(format!("level={text} is not a feature level")),
             None => Ok(default),
         };
         Ok(match args.arg(0)? {
-            "found" => LogCommand::InitializeSite { level: level(FeatureLevel::One)?, site_id: [1; 16], node: node(args, args.arg(1)?)? },
-            "admit" => LogCommand::AdmitNode { level: level(self.machine.feature_level())?, node: node(args, args.arg(1)?)? },
-            "update" => LogCommand::UpdateNode { id: NodeId(number(1)?), node: node(args, args.arg(2)?)? },
-            "raise" => {
-                Operation::RaiseFeatureLevel { level: level(FeatureLevel::Two)?, members: self.machine.nodes().keys().copied().collect() }
-                    .into_command(RequestOrigin::new(text("by"), ""))
+            "found" => LogCommand::InitializeSite {
+                level: level(FeatureLevel::One)?,
+                site_id: [1; 16],
+                node: node(args, args.arg(1)?)?,
+            },
+            "admit" => LogCommand::AdmitNode {
+                level: level(self.machine.feature_level())?,
+                node: node(args, args.arg(1)?)?,
+            },
+            "update" => LogCommand::UpdateNode {
+                id: NodeId(number(1)?),
+                node: node(args, args.arg(2)?)?,
+            },
+            "raise" => Operation::RaiseFeatureLevel {
+                level: level(FeatureLevel::Two)?,
+                members: self.machine.nodes().keys().copied().collect(),
             }
-            "remove" => Operation::RemoveNode { id: NodeId(number(1)?) }.into_command(RequestOrigin::new(text("by"), "")),
-            "site" => Operation::ApplySite { site: site_config::site(&args.below)?, expected_version: args.number("version")? }
-                .into_command(RequestOrigin::new(text("by"), text("because"))),
+            .into_command(RequestOrigin::new(text("by"), "")),
+            "remove" => Operation::RemoveNode {
+                id: NodeId(number(1)?),
+            }
+            .into_command(RequestOrigin::new(text("by"), "")),
+            "site" => Operation::ApplySite {
+                site: site_config::site(&args.below)?,
+                expected_version: args.number("version")?,
+            }
+            .into_command(RequestOrigin::new(text("by"), text("because"))),
             "set" => self.request(args)?,
-            "report" => LogCommand::ReportCommands { node: NodeId(number(1)?), reports: self.reports(args)? },
+            "report" => LogCommand::ReportCommands {
+                node: NodeId(number(1)?),
+                reports: self.reports(args)?,
+            },
             "expire" => LogCommand::ExpireCommands,
             "fire" => LogCommand::FireTimers,
             other => {
@@ -107,9 +164,12 @@ impl Interpreter {
                 let operate_command = operate::command(args, self.time)?;
                 let ownership_command = || ownership::command(args, &self.machine, self.time);
                 let alarm_command = || alarms::command(args, &self.machine, self.time);
-                let command = control_command.or(operate_command).map_or_else(ownership_command, |command| Ok(Some(command)))?;
+                let command = control_command
+                    .or(operate_command)
+                    .map_or_else(ownership_command, |command| Ok(Some(command)))?;
                 let command = command.map_or_else(alarm_command, |command| Ok(Some(command)))?;
-                let command = command.map_or_else(|| notifications::command(args), |command| Ok(Some(command)))?;
+                let command = command
+                    .map_or_else(|| notifications::command(args), |command| Ok(Some(command)))?;
                 let command = command.or(access::command(args, &self.machine)?);
                 return command.ok_or(format!("{other:?} is not a command"));
             }
@@ -123,18 +183,32 @@ impl Interpreter {
             value: value(args.arg(2)?),
             expected_revision: args.number("rev")?.map(Revision),
             deadline: self.offset(args.key("in").unwrap_or("10s"))?,
-            ramp_per_s: args.key("ramp").map(|rate| rate.parse().map_err(|_| "invalid ramp rate")).transpose()?,
+            ramp_per_s: args
+                .key("ramp")
+                .map(|rate| rate.parse().map_err(|_| "invalid ramp rate"))
+                .transpose()?,
         })
-        .into_command(RequestOrigin::new(args.key("by").unwrap_or("").to_owned(), args.key("because").unwrap_or("").to_owned())))
+        .into_command(RequestOrigin::new(
+            args.key("by").unwrap_or("").to_owned(),
+            args.key("because").unwrap_or("").to_owned(),
+        )))
     }
 
     fn reports(&self, args: &ScriptArgs) -> Result<Vec<CommandReport>, String> {
         let epoch = args.number("epoch")?.ok_or("epoch=")?;
         let time = self.offset(args.key("at").unwrap_or("0s"))?;
-        let command_pairs = args.pairs.iter().filter(|(key, _)| key.parse::<u64>().is_ok());
+        let command_pairs = args
+            .pairs
+            .iter()
+            .filter(|(key, _)| key.parse::<u64>().is_ok());
         let report = |(key, state): &(String, String)| {
-            let state = CommandState::ALL.into_iter().find(|s| s.as_str() == state).ok_or(format!("{state} is not a command state"))?;
-            let error = args.key("why").map(|message| (ErrorCode::DeviceRefused, message.to_owned()));
+            let state = CommandState::ALL
+                .into_iter()
+                .find(|s| s.as_str() == state)
+                .ok_or(format!("{state} is not a command state"))?;
+            let error = args
+                .key("why")
+                .map(|message| (ErrorCode::DeviceRefused, message.to_owned()));
             Ok(CommandReport {
                 id: id(key)?,
                 epoch: Epoch(epoch),
@@ -158,26 +232,42 @@ impl Interpreter {
 pub(crate) fn offset(now: Timestamp, text: &str) -> Result<Timestamp, String> {
     match text.strip_prefix('-') {
         None => Ok(now.saturating_add(site_config::duration(text)?)),
-        Some(text) => Ok(Timestamp::from_millis(now.as_millis() - site_config::duration(text)?.as_millis() as i64)),
+        Some(text) => Ok(Timestamp::from_millis(
+            now.as_millis() - site_config::duration(text)?.as_millis() as i64,
+        )),
     }
 }
 
 fn node(args: &ScriptArgs, name: &str) -> Result<NodeInfo, String> {
     let mut instance = [0; 16];
     let seed = args.key("instance").unwrap_or(name);
-    instance.iter_mut().zip(seed.bytes()).for_each(|(byte, letter)| *byte = letter);
+    instance
+        .iter_mut()
+        .zip(seed.bytes())
+        .for_each(|(byte, letter)| *byte = letter);
     Ok(NodeInfo {
         name: site_config::name(name)?,
         instance,
-        grpc: args.key("grpc").map_or_else(|| format!("{name}:7600"), str::to_owned),
-        http: args.key("http").map_or_else(|| format!("http://{name}:7680"), str::to_owned),
-        reach: args.key("reach").unwrap_or("*").split(',').map(str::to_owned).collect(),
+        grpc: args
+            .key("grpc")
+            .map_or_else(|| format!("{name}:7600"), str::to_owned),
+        http: args
+            .key("http")
+            .map_or_else(|| format!("http://{name}:7680"), str::to_owned),
+        reach: args
+            .key("reach")
+            .unwrap_or("*")
+            .split(',')
+            .map(str::to_owned)
+            .collect(),
         driver_digests: [].into(),
     })
 }
 
 pub(crate) fn id(text: &str) -> Result<CommandId, String> {
-    let number: u128 = text.parse().map_err(|_| format!("{text} is not a command id"))?;
+    let number: u128 = text
+        .parse()
+        .map_err(|_| format!("{text} is not a command id"))?;
     Ok(CommandId(number.to_be_bytes()))
 }
 
@@ -186,7 +276,11 @@ pub(crate) fn value(text: &str) -> Value {
     if let Some(quoted) = text.strip_prefix('"') {
         return Value::Text(quoted.trim_end_matches('"').to_owned());
     }
-    match (text.parse::<bool>(), text.parse::<i64>(), text.parse::<f64>()) {
+    match (
+        text.parse::<bool>(),
+        text.parse::<i64>(),
+        text.parse::<f64>(),
+    ) {
         (Ok(flag), ..) => Value::Bool(flag),
         (_, Ok(integer), _) => Value::I64(integer),
         (.., Ok(real)) => Value::F64(real),

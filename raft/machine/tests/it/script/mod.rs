@@ -1,4 +1,5 @@
-//! The script interpreter: parses commands and site configurations, applies them to a state machine, and prints the replies.
+//! The script interpreter: parses commands and site configurations, applies them to a state
+//! machine, and prints the replies.
 
 mod access;
 pub(crate) mod alarms;

@@ -12,11 +12,13 @@ use super::arguments::ScriptArgs;
 use super::interpreter::{id, offset, value};
 use super::print::{seconds, short_id};
 use labkeeper_machine::{
-    ActionRequest, LogCommand, Machine, OperateCommand, Operation, RampOp, RampProgress, RequestOrigin, SelectionRequest,
+    ActionRequest, LogCommand, Machine, OperateCommand, Operation, RampOp, RampProgress,
+    RequestOrigin, SelectionRequest,
 };
 use labkeeper_model::{CommandId, Epoch, TagPath, Timestamp};
 
-/// Parses an action, ramp or selection command. Returns `None` if `args` is another kind of command.
+/// Parses an action, ramp or selection command. Returns `None` if `args` is another kind of
+/// command.
 pub(crate) fn command(args: &ScriptArgs, now: Timestamp) -> Result<Option<LogCommand>, String> {
     let text = |key: &str| args.key(key).unwrap_or("").to_owned();
     let (actor, reason) = (text("by"), text("because"));
@@ -30,8 +32,15 @@ pub(crate) fn command(args: &ScriptArgs, now: Timestamp) -> Result<Option<LogCom
             sender: labkeeper_machine::ActionSender::Client,
         })
         .into_command(RequestOrigin::new(actor, reason)),
-        "cancel" => Operation::Cancel { id: id(args.arg(1)?)? }.into_command(RequestOrigin::new(actor, reason)),
-        "steer" => Operation::Ramp { op: ramp_op(args.arg(1)?)?, tag: tag(args, 2)? }.into_command(RequestOrigin::new(actor, reason)),
+        "cancel" => Operation::Cancel {
+            id: id(args.arg(1)?)?,
+        }
+        .into_command(RequestOrigin::new(actor, reason)),
+        "steer" => Operation::Ramp {
+            op: ramp_op(args.arg(1)?)?,
+            tag: tag(args, 2)?,
+        }
+        .into_command(RequestOrigin::new(actor, reason)),
         "ramp" => {
             let tag = tag(args, 2)?;
             LogCommand::Operate(OperateCommand::ReportRamp {
@@ -44,12 +53,24 @@ pub(crate) fn command(args: &ScriptArgs, now: Timestamp) -> Result<Option<LogCom
             })
         }
         verb @ ("select" | "countersign") => {
-            let op = if verb == "select" { Operation::Select } else { Operation::Countersign };
+            let op = if verb == "select" {
+                Operation::Select
+            } else {
+                Operation::Countersign
+            };
             let value = args.arg(2).ok().map(value);
-            op(SelectionRequest { id: command_id(args)?, tag: tag(args, 1)?, value })
-                .into_command(RequestOrigin::new(actor, "").with_client(text("through")))
+            op(SelectionRequest {
+                id: command_id(args)?,
+                tag: tag(args, 1)?,
+                value,
+            })
+            .into_command(RequestOrigin::new(actor, "").with_client(text("through")))
         }
-        "deselect" => Operation::Deselect { id: command_id(args)?, tag: tag(args, 1)? }.into_command(RequestOrigin::new(actor, "")),
+        "deselect" => Operation::Deselect {
+            id: command_id(args)?,
+            tag: tag(args, 1)?,
+        }
+        .into_command(RequestOrigin::new(actor, "")),
         _ => return Ok(None),
     }))
 }
@@ -71,23 +92,47 @@ fn ramp_op(text: &str) -> Result<RampOp, String> {
 
 fn progress(args: &ScriptArgs) -> Result<RampProgress, String> {
     let value_of = |key: &str| args.key(key).map(value);
-    let stopped = || args.key("stopped").map(|at| RampProgress::Stopped((at != "unread").then(|| value(at))));
-    let other_progress =
-        || value_of("held").map(RampProgress::Paused).or_else(|| value_of("resumed").map(RampProgress::Resumed)).or_else(stopped);
-    value_of("started").map(RampProgress::Started).or_else(other_progress).ok_or("started=, held=, resumed= or stopped=".into())
+    let stopped = || {
+        args.key("stopped")
+            .map(|at| RampProgress::Stopped((at != "unread").then(|| value(at))))
+    };
+    let other_progress = || {
+        value_of("held")
+            .map(RampProgress::Paused)
+            .or_else(|| value_of("resumed").map(RampProgress::Resumed))
+            .or_else(stopped)
+    };
+    value_of("started")
+        .map(RampProgress::Started)
+        .or_else(other_progress)
+        .ok_or("started=, held=, resumed= or stopped=".into())
 }
 
 /// Returns a line for the latest ramp of each tag.
 pub(crate) fn show_ramps(machine: &Machine) -> Vec<String> {
     let line = |(tag, ramp): (&TagPath, &labkeeper_machine::Ramp)| {
-        let start = ramp.start.as_ref().map_or(String::new(), |(from, at)| format!(", from {from} at {}", seconds(*at)));
-        let at = ramp.position.as_ref().map_or(String::new(), |at| format!(", at {at}"));
-        let by = if ramp.by.is_empty() { String::new() } else { format!(" by {}", ramp.by) };
-        let arrival = ramp.arrival().map_or(String::new(), |at| format!(", there at {}", seconds(at)));
+        let start = ramp.start.as_ref().map_or(String::new(), |(from, at)| {
+            format!(", from {from} at {}", seconds(*at))
+        });
+        let at = ramp
+            .position
+            .as_ref()
+            .map_or(String::new(), |at| format!(", at {at}"));
+        let by = if ramp.by.is_empty() {
+            String::new()
+        } else {
+            format!(" by {}", ramp.by)
+        };
+        let arrival = ramp
+            .arrival()
+            .map_or(String::new(), |at| format!(", there at {}", seconds(at)));
         let id = short_id(&ramp.command);
         let state = ramp.state.as_str();
         let since = seconds(ramp.since);
-        format!("{tag}: {id} {state}{by} since {since}, to {} at {}/s{start}{at}{arrival}", ramp.target, ramp.rate_per_s)
+        format!(
+            "{tag}: {id} {state}{by} since {since}, to {} at {}/s{start}{at}{arrival}",
+            ramp.target, ramp.rate_per_s
+        )
     };
     machine.dump().operate.ramps.iter().map(line).collect()
 }
@@ -100,7 +145,10 @@ pub(crate) fn show_selections(machine: &Machine) -> Vec<String> {
         let id = short_id(&selection.id);
         let value = &selection.value;
         let until = seconds(selection.until);
-        Some(format!("{tag}: {id} = {value} by {} through {:?} until {until}", selection.actor, selection.client))
+        Some(format!(
+            "{tag}: {id} = {value} by {} through {:?} until {until}",
+            selection.actor, selection.client
+        ))
     };
     tags.iter().filter_map(line).collect()
 }

@@ -18,11 +18,21 @@ use labkeeper_machine::{LogCommand, Machine, Operation, ReconcileOutcome, Reques
 use labkeeper_model::{Epoch, LeaseTerms, NodeId, SessionId, TagPath, Timestamp};
 
 /// Parses a session or ownership command. Returns `None` if `args` is another kind of command.
-pub(crate) fn command(args: &ScriptArgs, machine: &Machine, now: Timestamp) -> Result<Option<LogCommand>, String> {
+pub(crate) fn command(
+    args: &ScriptArgs,
+    machine: &Machine,
+    now: Timestamp,
+) -> Result<Option<LogCommand>, String> {
     let text = |key: &str| args.key(key).unwrap_or("").to_owned();
-    let node = || args.arg(1)?.parse::<u64>().map_err(|error| error.to_string());
+    let node = || {
+        args.arg(1)?
+            .parse::<u64>()
+            .map_err(|error| error.to_string())
+    };
     let session = || {
-        let newest = machine.session(NodeId(node()?)).map_or(SessionId(0), |session| session.id);
+        let newest = machine
+            .session(NodeId(node()?))
+            .map_or(SessionId(0), |session| session.id);
         Ok::<u64, String>(args.number("session")?.unwrap_or(newest.0))
     };
     let seq = || args.number("seq")?.ok_or_else(|| "seq=".to_owned());
@@ -30,34 +40,59 @@ pub(crate) fn command(args: &ScriptArgs, machine: &Machine, now: Timestamp) -> R
     let segment = || Ok::<String, String>(args.arg(2)?.to_owned());
     Ok(Some(match args.arg(0)? {
         "open" => {
-            let newest = machine.session(NodeId(node()?)).map_or(SessionId(0), |session| session.id);
+            let newest = machine
+                .session(NodeId(node()?))
+                .map_or(SessionId(0), |session| session.id);
             let terms = LeaseTerms::default();
-            let lease = args.key("lease").map(site_config::duration).transpose()?.unwrap_or(terms.lease);
+            let lease = args
+                .key("lease")
+                .map(site_config::duration)
+                .transpose()?
+                .unwrap_or(terms.lease);
             LogCommand::OpenSession {
                 node: NodeId(node()?),
                 after: SessionId(args.number("after")?.unwrap_or(newest.0)),
                 terms: LeaseTerms { lease, ..terms },
             }
         }
-        "renew" => LogCommand::RenewSession { node: NodeId(node()?), session: SessionId(session()?), seq: seq()? },
-        "lapse" => LogCommand::ExpireSession { node: NodeId(node()?), session: SessionId(session()?), seq: seq()? },
-        "end" => LogCommand::EndSession { node: NodeId(node()?), session: SessionId(session()?) },
+        "renew" => LogCommand::RenewSession {
+            node: NodeId(node()?),
+            session: SessionId(session()?),
+            seq: seq()?,
+        },
+        "lapse" => LogCommand::ExpireSession {
+            node: NodeId(node()?),
+            session: SessionId(session()?),
+            seq: seq()?,
+        },
+        "end" => LogCommand::EndSession {
+            node: NodeId(node()?),
+            session: SessionId(session()?),
+        },
         "release" => LogCommand::ReleaseSegment {
             node: NodeId(node()?),
             session: SessionId(session()?),
             segment: segment()?,
             epoch: Epoch(epoch()?),
         },
-        "drain" => {
-            Operation::SetDraining { node: NodeId(node()?), draining: true }.into_command(RequestOrigin::new(text("by"), text("because")))
+        "drain" => Operation::SetDraining {
+            node: NodeId(node()?),
+            draining: true,
         }
-        "undrain" => {
-            Operation::SetDraining { node: NodeId(node()?), draining: false }.into_command(RequestOrigin::new(text("by"), text("because")))
+        .into_command(RequestOrigin::new(text("by"), text("because"))),
+        "undrain" => Operation::SetDraining {
+            node: NodeId(node()?),
+            draining: false,
         }
+        .into_command(RequestOrigin::new(text("by"), text("because"))),
         "place" => LogCommand::PlaceSegments,
         "drives" => {
             let version = args.number("version")?.ok_or("version=")?;
-            LogCommand::ConfirmSite { node: NodeId(node()?), session: SessionId(session()?), version }
+            LogCommand::ConfirmSite {
+                node: NodeId(node()?),
+                session: SessionId(session()?),
+                version,
+            }
         }
         "reach" => {
             let (reached, total) = fraction(args.arg(3)?)?;
@@ -73,8 +108,8 @@ pub(crate) fn command(args: &ScriptArgs, machine: &Machine, now: Timestamp) -> R
         }
         "takeover" => {
             let (devices_reached, devices) = fraction(args.arg(3)?)?;
-            let [connected, read, enabled] =
-                ["connected", "read", "enabled"].map(|key| interpreter::offset(now, args.key(key).unwrap_or("0s")));
+            let [connected, read, enabled] = ["connected", "read", "enabled"]
+                .map(|key| interpreter::offset(now, args.key(key).unwrap_or("0s")));
             let (connected, read, enabled) = (connected?, read?, enabled?);
             let (node, segment, epoch) = (node()?, segment()?, epoch()?);
             LogCommand::ReportTakeover {
@@ -88,12 +123,17 @@ pub(crate) fn command(args: &ScriptArgs, machine: &Machine, now: Timestamp) -> R
                 devices,
             }
         }
-        "reconciled" => {
-            LogCommand::ReportReconciled { node: NodeId(node()?), segment: segment()?, epoch: Epoch(epoch()?), outcomes: outcomes(args)? }
+        "reconciled" => LogCommand::ReportReconciled {
+            node: NodeId(node()?),
+            segment: segment()?,
+            epoch: Epoch(epoch()?),
+            outcomes: outcomes(args)?,
+        },
+        "confirm" => Operation::ReleaseHold {
+            tag: tag(args.arg(1)?)?,
+            adopt: None,
         }
-        "confirm" => {
-            Operation::ReleaseHold { tag: tag(args.arg(1)?)?, adopt: None }.into_command(RequestOrigin::new(text("by"), text("because")))
-        }
+        .into_command(RequestOrigin::new(text("by"), text("because"))),
         "quarantine" => LogCommand::SetQuarantine {
             node: NodeId(node()?),
             device: site_config::name(args.arg(2)?)?,
@@ -117,13 +157,21 @@ fn tag(text: &str) -> Result<TagPath, String> {
 
 fn outcomes(args: &ScriptArgs) -> Result<Vec<(TagPath, ReconcileOutcome)>, String> {
     let tag_pairs = args.pairs.iter().filter(|(key, _)| key.contains('/'));
-    tag_pairs.map(|(path, outcome)| Ok((tag(path)?, self::outcome(outcome)?))).collect()
+    tag_pairs
+        .map(|(path, outcome)| Ok((tag(path)?, self::outcome(outcome)?)))
+        .collect()
 }
 
 fn outcome(text: &str) -> Result<ReconcileOutcome, String> {
-    let (kind, actual) = text.split_once(':').map_or((text, None), |(kind, actual)| (kind, Some(interpreter::value(actual))));
-    let with_value =
-        |variant: fn(labkeeper_model::Value) -> ReconcileOutcome| actual.clone().map(variant).ok_or_else(|| format!("{kind}:VALUE"));
+    let (kind, actual) = text.split_once(':').map_or((text, None), |(kind, actual)| {
+        (kind, Some(interpreter::value(actual)))
+    });
+    let with_value = |variant: fn(labkeeper_model::Value) -> ReconcileOutcome| {
+        actual
+            .clone()
+            .map(variant)
+            .ok_or_else(|| format!("{kind}:VALUE"))
+    };
     match kind {
         "matches" => Ok(ReconcileOutcome::Matches),
         "unreadable" => Ok(ReconcileOutcome::Unreadable),

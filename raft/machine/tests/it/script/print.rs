@@ -29,7 +29,10 @@ fn describe_reply(reply: &Reply) -> String {
 }
 
 fn describe_rejection(rejection: &Rejection) -> String {
-    let problems = rejection.problems.iter().map(|problem| format!("  {:?}: {problem}\n", problem.severity));
+    let problems = rejection
+        .problems
+        .iter()
+        .map(|problem| format!("  {:?}: {problem}\n", problem.severity));
     format!("refused, {rejection}\n{}", problems.collect::<String>())
 }
 
@@ -53,29 +56,67 @@ fn describe_effect(effect: &Effect) -> String {
 }
 
 pub(crate) fn describe_command(record: &TagCommand) -> String {
-    let value = record.accepted.as_ref().map_or(String::new(), |value| match record.kind {
-        CommandKind::Setpoint => format!(" = {value}, revision {}", record.revision),
-        CommandKind::Action => format!(" does {value}"),
-    });
-    let error = record.error.as_ref().map_or(String::new(), |(code, message)| format!(", {code}: {message}"));
-    let counter = record.probe_before.as_ref().map_or(String::new(), |counter| format!(", counter {counter}"));
-    let owner = record.owner.map_or(String::new(), |owner| format!(", by node {owner}{counter}"));
-    let steps: Vec<String> = record.steps.iter().map(|(state, time)| format!("{state} {}", seconds(*time))).collect();
-    format!("{} {}{value}: {} (entry {}){owner}{error}", short_id(&record.id), record.tag, steps.join(", "), record.log_index)
+    let value = record
+        .accepted
+        .as_ref()
+        .map_or(String::new(), |value| match record.kind {
+            CommandKind::Setpoint => format!(" = {value}, revision {}", record.revision),
+            CommandKind::Action => format!(" does {value}"),
+        });
+    let error = record
+        .error
+        .as_ref()
+        .map_or(String::new(), |(code, message)| {
+            format!(", {code}: {message}")
+        });
+    let counter = record
+        .probe_before
+        .as_ref()
+        .map_or(String::new(), |counter| format!(", counter {counter}"));
+    let owner = record
+        .owner
+        .map_or(String::new(), |owner| format!(", by node {owner}{counter}"));
+    let steps: Vec<String> = record
+        .steps
+        .iter()
+        .map(|(state, time)| format!("{state} {}", seconds(*time)))
+        .collect();
+    format!(
+        "{} {}{value}: {} (entry {}){owner}{error}",
+        short_id(&record.id),
+        record.tag,
+        steps.join(", "),
+        record.log_index
+    )
 }
 
 pub(crate) fn plan(plan: &SitePlan) -> String {
     let changes = plan.changes.iter().map(|line| format!("{line}\n"));
-    let problems = plan.problems.iter().map(|problem| format!("{:?}: {problem}\n", problem.severity));
+    let problems = plan
+        .problems
+        .iter()
+        .map(|problem| format!("{:?}: {problem}\n", problem.severity));
     changes.chain(problems).collect()
 }
 
 pub(crate) fn audit_line(entry: &labkeeper_machine::AuditEntry) -> String {
-    let refused = entry.refused.map_or(String::new(), |code| format!(" refused {code}"));
-    let refused = if entry.from.is_empty() { refused } else { format!(" [{:?} from {}]{refused}", entry.auth_method, entry.from) };
-    let id = entry.command_id.map_or(String::new(), |id| format!(" command {}", short_id(&id)));
+    let refused = entry
+        .refused
+        .map_or(String::new(), |code| format!(" refused {code}"));
+    let refused = if entry.from.is_empty() {
+        refused
+    } else {
+        format!(" [{:?} from {}]{refused}", entry.auth_method, entry.from)
+    };
+    let id = entry
+        .command_id
+        .map_or(String::new(), |id| format!(" command {}", short_id(&id)));
     let detail = entry.detail.replace('\n', " | ");
-    let reason = if entry.reason.is_empty() { String::new() } else { format!(" because {:?}", entry.reason) };
+    let reason = if entry.reason.is_empty() {
+        String::new()
+    } else {
+        format!(" because {:?}", entry.reason)
+    };
     format!(
         "{}. entry {} {:?} {} {}{id}{refused}: {detail}{reason}",
         entry.number, entry.log_index, entry.actor, entry.action, entry.target
@@ -93,5 +134,9 @@ pub(crate) fn short_id(id: &CommandId) -> String {
 
 pub(crate) fn seconds(time: Timestamp) -> String {
     let millis = time.as_millis();
-    if millis % 1000 == 0 { format!("{}s", millis / 1000) } else { format!("{millis}ms") }
+    if millis % 1000 == 0 {
+        format!("{}s", millis / 1000)
+    } else {
+        format!("{millis}ms")
+    }
 }

@@ -16,36 +16,68 @@
 use super::arguments::ScriptArgs;
 use super::{alarms, notifications};
 use labkeeper_model::site::{
-    Access, ActionSpec, DeviceSpec, Fencing, InterlockSpec, InterlockStage, Limits, Register, SegmentSpec, SiteSpec, Table, TagSpec,
-    Takeover, ValueType, Verify,
+    Access, ActionSpec, DeviceSpec, Fencing, InterlockSpec, InterlockStage, Limits, Register,
+    SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType, Verify,
 };
 use labkeeper_model::{Name, TagPath, Value};
 use std::time::Duration;
 
 pub(crate) fn site(lines: &[String]) -> Result<SiteSpec, String> {
-    let mut site = SiteSpec { name: "lab".into(), ..SiteSpec::default() };
+    let mut site = SiteSpec {
+        name: "lab".into(),
+        ..SiteSpec::default()
+    };
     for (n, line) in lines.iter().enumerate() {
         let args = ScriptArgs::parse(line)?;
         match args.arg(0)? {
-            "failback" => site.failback = Some(args.arg(1)?).filter(|text| *text != "off").map(duration).transpose()?,
+            "failback" => {
+                site.failback = Some(args.arg(1)?)
+                    .filter(|text| *text != "off")
+                    .map(duration)
+                    .transpose()?
+            }
             "segment" => {
                 let home = args.key("home").map(name).transpose()?;
-                site.segments.insert(name(args.arg(1)?)?, SegmentSpec { description: String::new(), home });
+                site.segments.insert(
+                    name(args.arg(1)?)?,
+                    SegmentSpec {
+                        description: String::new(),
+                        home,
+                    },
+                );
             }
             "group" => {
-                let members = args.positional[2..].iter().map(|device| name(device)).collect::<Result<_, _>>()?;
+                let members = args.positional[2..]
+                    .iter()
+                    .map(|device| name(device))
+                    .collect::<Result<_, _>>()?;
                 site.groups.insert(name(args.arg(1)?)?, members);
             }
-            "interlock" => drop(site.interlocks.insert(name(args.arg(1)?)?, interlock(&args)?)),
+            "interlock" => drop(
+                site.interlocks
+                    .insert(name(args.arg(1)?)?, interlock(&args)?),
+            ),
             "device" => drop(site.devices.insert(name(args.arg(1)?)?, device(&args)?)),
             "tag" => {
-                let (device, tag) = args.arg(1)?.split_once('/').ok_or("a tag is written device/tag")?;
+                let (device, tag) = args
+                    .arg(1)?
+                    .split_once('/')
+                    .ok_or("a tag is written device/tag")?;
                 let address = u16::try_from(n * 4).map_err(|error| error.to_string())?;
-                let device = site.devices.get_mut(device).ok_or("configure the device first")?;
+                let device = site
+                    .devices
+                    .get_mut(device)
+                    .ok_or("configure the device first")?;
                 device.tags.insert(name(tag)?, tag_spec(&args, address)?);
             }
-            "class" => drop(site.classes.insert(name(args.arg(1)?)?, alarms::class(&args)?)),
-            "route" => drop(site.routes.insert(name(args.arg(1)?)?, notifications::route(&args)?)),
+            "class" => drop(
+                site.classes
+                    .insert(name(args.arg(1)?)?, alarms::class(&args)?),
+            ),
+            "route" => drop(
+                site.routes
+                    .insert(name(args.arg(1)?)?, notifications::route(&args)?),
+            ),
             "alarm" => alarms::add_alarm(&args, &mut site)?,
             other => return Err(format!("{other:?} is not a configuration keyword")),
         }
@@ -60,21 +92,47 @@ pub(crate) fn name(text: &str) -> Result<Name, String> {
 fn device(args: &ScriptArgs) -> Result<DeviceSpec, String> {
     Ok(DeviceSpec {
         segment: name(args.arg(2)?)?,
-        address: args.key("address").map_or_else(|| format!("{}.lab:502", args.arg(1).unwrap_or("device")), Into::into),
-        unit_id: args.key("unit").map_or(Ok(DeviceSpec::default().unit_id), str::parse::<u8>).map_err(|error| error.to_string())?,
-        poll: args.key("poll").map_or(Ok(DeviceSpec::POLL_DEFAULT), duration)?,
-        fencing: args.key("fence").map_or(Some(Fencing::LeaseOnly), Fencing::parse).ok_or("no such fence")?,
+        address: args.key("address").map_or_else(
+            || format!("{}.lab:502", args.arg(1).unwrap_or("device")),
+            Into::into,
+        ),
+        unit_id: args
+            .key("unit")
+            .map_or(Ok(DeviceSpec::default().unit_id), str::parse::<u8>)
+            .map_err(|error| error.to_string())?,
+        poll: args
+            .key("poll")
+            .map_or(Ok(DeviceSpec::POLL_DEFAULT), duration)?,
+        fencing: args
+            .key("fence")
+            .map_or(Some(Fencing::LeaseOnly), Fencing::parse)
+            .ok_or("no such fence")?,
         exclusive: args.key("exclusive") == Some("true"),
         ..DeviceSpec::default()
     })
 }
 
 fn interlock(args: &ScriptArgs) -> Result<InterlockSpec, String> {
-    let stage = InterlockStage::ALL.into_iter().find(|(_, word)| args.arg(2) == Ok(word)).ok_or("no such stage")?.0;
-    let tags =
-        args.key("tags").unwrap_or("").split(',').map(TagPath::parse).collect::<Result<_, _>>().map_err(|error| error.to_string())?;
+    let stage = InterlockStage::ALL
+        .into_iter()
+        .find(|(_, word)| args.arg(2) == Ok(word))
+        .ok_or("no such stage")?
+        .0;
+    let tags = args
+        .key("tags")
+        .unwrap_or("")
+        .split(',')
+        .map(TagPath::parse)
+        .collect::<Result<_, _>>()
+        .map_err(|error| error.to_string())?;
     let require = args.key("require").unwrap_or("true").to_owned();
-    Ok(InterlockSpec { stage, tags, require, max_age: InterlockSpec::MAX_AGE_DEFAULT, ..InterlockSpec::default() })
+    Ok(InterlockSpec {
+        stage,
+        tags,
+        require,
+        max_age: InterlockSpec::MAX_AGE_DEFAULT,
+        ..InterlockSpec::default()
+    })
 }
 
 fn tag_spec(args: &ScriptArgs, address: u16) -> Result<TagSpec, String> {
@@ -85,19 +143,45 @@ fn tag_spec(args: &ScriptArgs, address: u16) -> Result<TagSpec, String> {
         "w" => Access::Write,
         other => return Err(format!("{other:?} is not an access mode")),
     };
-    let number = |text: &str| text.parse::<f64>().map_err(|_| format!("{text} is not a number"));
-    let limits = args.key("limits").map(|text| text.split_once("..").ok_or("limits are written 5..40")).transpose()?;
-    let verify = |readback: Name| Verify { readback, tolerance: 0.05, relative: 0.0, timeout: Duration::from_secs(2) };
+    let number = |text: &str| {
+        text.parse::<f64>()
+            .map_err(|_| format!("{text} is not a number"))
+    };
+    let limits = args
+        .key("limits")
+        .map(|text| text.split_once("..").ok_or("limits are written 5..40"))
+        .transpose()?;
+    let verify = |readback: Name| Verify {
+        readback,
+        tolerance: 0.05,
+        relative: 0.0,
+        timeout: Duration::from_secs(2),
+    };
     Ok(TagSpec {
         description: String::new(),
-        source: Register { table: if value_type == ValueType::Bool { Table::Coil } else { Table::Holding }, address }.into(),
+        source: Register {
+            table: if value_type == ValueType::Bool {
+                Table::Coil
+            } else {
+                Table::Holding
+            },
+            address,
+        }
+        .into(),
         value_type,
         access,
         unit: args.key("unit").unwrap_or("").into(),
         scale: args.key("scale").map_or(Ok(1.0), number)?,
         offset: 0.0,
         deadband: 0.0,
-        limits: limits.map(|(min, max)| Ok::<_, String>(Limits { min: number(min)?, max: number(max)? })).transpose()?,
+        limits: limits
+            .map(|(min, max)| {
+                Ok::<_, String>(Limits {
+                    min: number(min)?,
+                    max: number(max)?,
+                })
+            })
+            .transpose()?,
         verify: args.key("verify").map(name).transpose()?.map(verify),
         takeover: takeover(args.key("takeover").unwrap_or("adopt"))?,
         safe: args.key("safe").map(number).transpose()?.map(Value::F64),
@@ -123,8 +207,12 @@ fn takeover(text: &str) -> Result<Takeover, String> {
 
 /// Parses a duration such as `100ms`, `5s` or `24h`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let number: u64 = text[..digits].parse().map_err(|_| format!("{text} is not a duration"))?;
+    let digits = text
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(text.len());
+    let number: u64 = text[..digits]
+        .parse()
+        .map_err(|_| format!("{text} is not a duration"))?;
     let millis = match &text[digits..] {
         "ms" => 1,
         "s" => 1_000,

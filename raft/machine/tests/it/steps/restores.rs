@@ -6,12 +6,17 @@ use labkeeper_machine::{Dump, Machine, TagCommand};
 use labkeeper_model::CommandState;
 use proptest::prelude::*;
 
-/// Returns whether the last entry changed a command because a restore submitted a row: it is that row, or the row has superseded it.
+/// Returns whether the last entry changed a command because a restore submitted a row: it is that
+/// row, or the row has superseded it.
 pub(crate) fn is_changed_by_new_row(before: &Dump, record: &TagCommand, machine: &Machine) -> bool {
     machine.restores().iter().any(|restore| {
-        let earlier = before.restores.iter().find(|earlier| earlier.request.id == restore.request.id);
+        let earlier = before
+            .restores
+            .iter()
+            .find(|earlier| earlier.request.id == restore.request.id);
         (earlier.map_or(0, |earlier| earlier.results.len())..restore.results.len()).any(|row| {
-            let is_superseded = record.state() == CommandState::Superseded && restore.request.rows[row].tag == record.tag;
+            let is_superseded = record.state() == CommandState::Superseded
+                && restore.request.rows[row].tag == record.tag;
             restore.request.command_id(row) == record.id || is_superseded
         })
     })
@@ -20,12 +25,27 @@ pub(crate) fn is_changed_by_new_row(before: &Dump, record: &TagCommand, machine:
 pub(crate) fn check_restores(before: &Dump, machine: &Machine) -> Result<(), TestCaseError> {
     for restore in machine.restores() {
         check_state(restore, machine)?;
-        let Some(earlier) = before.restores.iter().find(|earlier| earlier.request.id == restore.request.id) else { continue };
+        let Some(earlier) = before
+            .restores
+            .iter()
+            .find(|earlier| earlier.request.id == restore.request.id)
+        else {
+            continue;
+        };
         prop_assert!(restore.results.len() >= earlier.results.len());
-        let is_final = earlier.results.iter().zip(&restore.results).all(|(old, new)| !old.is_ended || old == new);
+        let is_final = earlier
+            .results
+            .iter()
+            .zip(&restore.results)
+            .all(|(old, new)| !old.is_ended || old == new);
         prop_assert!(is_final, "{:?} after {:?}", restore, earlier);
-        let is_unchanged = restore.state == earlier.state && restore.results.len() == earlier.results.len();
-        prop_assert!(earlier.state == RestoreState::Running || is_unchanged, "an ended restore went on: {:?}", restore);
+        let is_unchanged =
+            restore.state == earlier.state && restore.results.len() == earlier.results.len();
+        prop_assert!(
+            earlier.state == RestoreState::Running || is_unchanged,
+            "an ended restore went on: {:?}",
+            restore
+        );
     }
     Ok(())
 }
@@ -34,18 +54,40 @@ fn check_state(restore: &Restore, machine: &Machine) -> Result<(), TestCaseError
     let (rows, results) = (&restore.request.rows, &restore.results);
     for (number, (row, result)) in rows.iter().zip(results).enumerate() {
         let has_succeeded = result.is_ended && !result.is_failure();
-        prop_assert!(number + 1 == results.len() || !row.wait || has_succeeded, "a row did not wait: {:?}", restore);
+        prop_assert!(
+            number + 1 == results.len() || !row.wait || has_succeeded,
+            "a row did not wait: {:?}",
+            restore
+        );
         let id = restore.request.command_id(number);
-        let is_outstanding = machine.outstanding(row.tag.segment()).any(|record| record.id == id);
-        prop_assert!(result.is_ended || is_outstanding, "a result is outdated: {:?}", restore);
+        let is_outstanding = machine
+            .outstanding(row.tag.segment())
+            .any(|record| record.id == id);
+        prop_assert!(
+            result.is_ended || is_outstanding,
+            "a result is outdated: {:?}",
+            restore
+        );
     }
     let is_waiting = results.iter().any(|result| !result.is_ended);
     let has_failed = results.iter().any(|result| result.is_failure());
-    let is_suspended = machine.suspension(&Work::Restore(restore.request.id)).is_some();
+    let is_suspended = machine
+        .suspension(&Work::Restore(restore.request.id))
+        .is_some();
     match restore.state {
-        RestoreState::Running => prop_assert!((is_waiting || is_suspended) && !has_failed, "a restore is stuck: {:?}", restore),
-        RestoreState::Done => prop_assert!(results.len() == rows.len() && !is_waiting && !has_failed, "{:?}", restore),
-        RestoreState::Failed | RestoreState::Cancelled => prop_assert!(restore.error.is_some(), "{:?}", restore),
+        RestoreState::Running => prop_assert!(
+            (is_waiting || is_suspended) && !has_failed,
+            "a restore is stuck: {:?}",
+            restore
+        ),
+        RestoreState::Done => prop_assert!(
+            results.len() == rows.len() && !is_waiting && !has_failed,
+            "{:?}",
+            restore
+        ),
+        RestoreState::Failed | RestoreState::Cancelled => {
+            prop_assert!(restore.error.is_some(), "{:?}", restore)
+        }
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! `labkeeper access`: turns authentication on (`close`) or off (`open`), and lists the clients that it would lock out.
+//! `labkeeper access`: turns authentication on (`close`) or off (`open`), and lists the clients
+//! that it would lock out.
 
 use super::{call_idempotent, print_result, time, who_am_i};
 use crate::client::identity::new_id;
@@ -8,8 +9,10 @@ use crate::output::{Output, columns, note, row};
 use labkeeper_proto::v1;
 use serde_json::{Value, json};
 
-pub(crate) const NO_USERS: &str = "authentication is on, but the site has no enabled user, so nobody can log in";
-pub(crate) const NO_USERS_REMEDY: &str = "run `labkeeper user add NAME admin` with a node's admin.sock as --endpoint";
+pub(crate) const NO_USERS: &str =
+    "authentication is on, but the site has no enabled user, so nobody can log in";
+pub(crate) const NO_USERS_REMEDY: &str =
+    "run `labkeeper user add NAME admin` with a node's admin.sock as --endpoint";
 
 /// Show, enable or disable authentication
 #[derive(Debug, clap::Args)]
@@ -22,7 +25,8 @@ pub(crate) struct AccessArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum AccessCommand {
-    /// Show whether authentication is on, and list clients that connect without a token or without TLS
+    /// Show whether authentication is on, and list clients that connect without a token or without
+    /// TLS
     Status,
     /// Require authentication from all clients
     Close {
@@ -44,31 +48,47 @@ enum AccessCommand {
 /// Fails if the site rejects the request or no node responds.
 pub(crate) async fn run(args: AccessArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     let (closed, reason) = match args.command.unwrap_or(AccessCommand::Status) {
         AccessCommand::Status => {
-            let status =
-                call_idempotent(&client, async |mut node| node.get_access_status(v1::GetAccessStatusRequest::default()).await).await?;
+            let status = call_idempotent(&client, async |mut node| {
+                node.get_access_status(v1::GetAccessStatusRequest::default())
+                    .await
+            })
+            .await?;
             return print_result(output, &to_json(&status), describe(&status));
         }
         AccessCommand::Close { reason } => (true, reason),
         AccessCommand::Open { reason } => (false, reason),
     };
-    let request = v1::SetAccessRequest { closed, reason, id: new_id() };
-    call_idempotent(&client, async |mut node| node.set_access(request.clone()).await).await?;
+    let request = v1::SetAccessRequest {
+        closed,
+        reason,
+        id: new_id(),
+    };
+    call_idempotent(&client, async |mut node| {
+        node.set_access(request.clone()).await
+    })
+    .await?;
     if closed && has_no_users(&client).await {
         note(format!("warning: {NO_USERS}; {NO_USERS_REMEDY}"));
     }
     print_result(output, &json!({ "closed": closed }), headline(closed))
 }
 
-/// Returns whether the site requires authentication and has no enabled user. Returns false if the caller cannot find that out.
+/// Returns whether the site requires authentication and has no enabled user. Returns false if the
+/// caller cannot find that out.
 pub(crate) async fn is_closed_without_users(client: &Client) -> bool {
     who_am_i(client).await.is_ok_and(|identity| identity.closed) && has_no_users(client).await
 }
 
 async fn has_no_users(client: &Client) -> bool {
-    let listed = call_idempotent(client, async |mut node| node.list_people(v1::ListPeopleRequest {}).await).await;
+    let listed = call_idempotent(client, async |mut node| {
+        node.list_people(v1::ListPeopleRequest {}).await
+    })
+    .await;
     listed.is_ok_and(|listed| listed.people.iter().all(|user| user.disabled))
 }
 
@@ -83,27 +103,66 @@ const fn headline(closed: bool) -> &'static str {
 fn describe(status: &v1::GetAccessStatusResponse) -> String {
     let mut lines = vec![headline(status.closed).to_owned(), String::new()];
     if status.strangers.is_empty() {
-        lines.push("no client has connected without a token or without TLS since the nodes started".to_owned());
+        lines.push(
+            "no client has connected without a token or without TLS since the nodes started"
+                .to_owned(),
+        );
     } else {
-        let header = row(["ADDRESS", "PROGRAM", "MISSING", "CALLS", "LAST CALL", "WHEN", "NODE"]);
-        lines.extend(columns(&std::iter::once(header).chain(status.strangers.iter().map(cells)).collect::<Vec<_>>()));
+        let header = row([
+            "ADDRESS",
+            "PROGRAM",
+            "MISSING",
+            "CALLS",
+            "LAST CALL",
+            "WHEN",
+            "NODE",
+        ]);
+        lines.extend(columns(
+            &std::iter::once(header)
+                .chain(status.strangers.iter().map(cells))
+                .collect::<Vec<_>>(),
+        ));
     }
-    lines.extend(status.silent_nodes.iter().map(|node| format!("! {node} does not respond, so its clients are not listed")));
+    lines.extend(
+        status
+            .silent_nodes
+            .iter()
+            .map(|node| format!("! {node} does not respond, so its clients are not listed")),
+    );
     if !status.epics_clients.is_empty() {
         lines.push(
             "\nEPICS has no authentication. These clients are known only by their address, so this is as strong as the network:".to_owned(),
         );
-        lines.extend(status.epics_clients.iter().map(|client| format!("  {client}")));
+        lines.extend(
+            status
+                .epics_clients
+                .iter()
+                .map(|client| format!("  {client}")),
+        );
     }
     lines.join("\n")
 }
 
 fn cells(client: &v1::Stranger) -> Vec<String> {
-    let missing: Vec<_> = [client.unproven.then_some("token"), client.in_clear.then_some("TLS")].into_iter().flatten().collect();
+    let missing: Vec<_> = [
+        client.unproven.then_some("token"),
+        client.in_clear.then_some("TLS"),
+    ]
+    .into_iter()
+    .flatten()
+    .collect();
     // The client chooses this text. Keep its control characters off the admin's terminal.
     let program = client.program.replace(char::is_control, " ");
     let when = time(client.last_unix_ms).unwrap_or_default();
-    row([&client.address, &program, &missing.join(", "), &client.calls.to_string(), &client.call, &when, &client.node])
+    row([
+        &client.address,
+        &program,
+        &missing.join(", "),
+        &client.calls.to_string(),
+        &client.call,
+        &when,
+        &client.node,
+    ])
 }
 
 fn to_json(status: &v1::GetAccessStatusResponse) -> Value {

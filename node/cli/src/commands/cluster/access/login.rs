@@ -52,12 +52,20 @@ pub(crate) struct LogoutArgs {
 /// Logs in.
 ///
 /// # Errors
-/// Fails if the site is untrusted or rejects the login, no node responds, or the token cannot be saved.
+/// Fails if the site is untrusted or rejects the login, no node responds, or the token cannot be
+/// saved.
 pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
     let mut client = long_timeout_client(&args.client)?;
     credentials::check_writable()?;
     let (endpoint, ca) = find_tls_node(&args.client.endpoint).await?;
-    let stored = std::mem::replace(&mut client.trust, Trust { ca: Some(ca.clone()), confidential: true, ..Trust::default() });
+    let stored = std::mem::replace(
+        &mut client.trust,
+        Trust {
+            ca: Some(ca.clone()),
+            confidential: true,
+            ..Trust::default()
+        },
+    );
     verify_ca(&stored, endpoint, &ca, args.fingerprint.as_deref())?;
     let (token, identity) = if args.token {
         let token = trust::parse_token("the input", &prompt::read_single_line_secret("token")?)?;
@@ -66,30 +74,68 @@ pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
     } else if args.browser {
         super::browser_login::begin_session(&client).await?
     } else {
-        let last_user = stored.site_by_ca(&ca).or(stored.site_by_endpoint(endpoint)).and_then(|site| super::parse_name(&site.user).ok());
-        begin_session(&client, args.name.or(last_user).unwrap_or_else(identity::user)).await?
+        let last_user = stored
+            .site_by_ca(&ca)
+            .or(stored.site_by_endpoint(endpoint))
+            .and_then(|site| super::parse_name(&site.user).ok());
+        begin_session(
+            &client,
+            args.name.or(last_user).unwrap_or_else(identity::user),
+        )
+        .await?
     };
     let (id, user) = (identity.site_id.clone(), identity.name.clone());
-    let file = credentials::save(SiteCredentials { id, endpoints: args.client.endpoint, ca: ca.pem(), user, token })?;
+    let file = credentials::save(SiteCredentials {
+        id,
+        endpoints: args.client.endpoint,
+        ca: ca.pem(),
+        user,
+        token,
+    })?;
     if stored.token.is_some() {
-        note("LABKEEPER_TOKEN or LABKEEPER_TOKEN_FILE is set, and takes precedence over this login");
+        note(
+            "LABKEEPER_TOKEN or LABKEEPER_TOKEN_FILE is set, and takes precedence over this login",
+        );
     }
-    let text = format!("logged in as {} ({}); credentials saved in {}", identity.name, format_grants(&identity), file.display());
-    print_result(Output { json: args.client.json }, &to_json(&identity), text)
+    let text = format!(
+        "logged in as {} ({}); credentials saved in {}",
+        identity.name,
+        format_grants(&identity),
+        file.display()
+    );
+    print_result(
+        Output {
+            json: args.client.json,
+        },
+        &to_json(&identity),
+        text,
+    )
 }
 
-async fn begin_session(client: &Client, name: String) -> Result<(String, v1::WhoAmIResponse), CliError> {
-    let request = v1::LoginRequest { password: prompt::read_secret(&format!("password of {name}"))?, name, ..Default::default() };
-    // Send this to one node only. At each further node, a wrong password would count as another failure, and a correct one would start
-    // another session.
-    let session = call_at_most_once(client, async |mut node| node.login(request.clone()).await).await?;
+async fn begin_session(
+    client: &Client,
+    name: String,
+) -> Result<(String, v1::WhoAmIResponse), CliError> {
+    let request = v1::LoginRequest {
+        password: prompt::read_secret(&format!("password of {name}"))?,
+        name,
+        ..Default::default()
+    };
+    // Send this to one node only. At each further node, a wrong password would count as another
+    // failure, and a correct one would start another session.
+    let session =
+        call_at_most_once(client, async |mut node| node.login(request.clone()).await).await?;
     Ok((session.token, session.you.unwrap_or_default()))
 }
 
 /// Returns the first node that presents a CA, and that CA.
 async fn find_tls_node(endpoints: &[String]) -> Result<(&str, Ca), CliError> {
     if endpoints.iter().any(|endpoint| is_socket(endpoint)) {
-        return Err(CliError::usage(ErrorCode::BadRequest, "admin.sock needs no login", "specify a node as host:port"));
+        return Err(CliError::usage(
+            ErrorCode::BadRequest,
+            "admin.sock needs no login",
+            "specify a node as host:port",
+        ));
     }
     let mut code = ErrorCode::NodeUnreachable;
     let mut reasons = Vec::new();
@@ -106,8 +152,8 @@ async fn find_tls_node(endpoints: &[String]) -> Result<(&str, Ca), CliError> {
     Err(CliError::failed(code, reasons.join(", ")))
 }
 
-/// Checks that the CA is trusted, in the same way as ssh. It prompts for a new CA. It does not prompt for a changed one, because users
-/// confirm too easily.
+/// Checks that the CA is trusted, in the same way as ssh. It prompts for a new CA. It does not
+/// prompt for a changed one, because users confirm too easily.
 fn verify_ca(trust: &Trust, endpoint: &str, ca: &Ca, given: Option<&str>) -> Result<(), CliError> {
     let fingerprint = ca.fingerprint().to_string();
     let digits = |text: &str| text.replace([':', ' '], "").to_lowercase();
@@ -120,7 +166,11 @@ fn verify_ca(trust: &Trust, endpoint: &str, ca: &Ca, given: Option<&str>) -> Res
             "{endpoint} is not known yet. Its CA has the fingerprint\n  {fingerprint}\nIs this your site's CA?"
         ))?,
     };
-    if is_trusted { Ok(()) } else { Err(trust::untrusted(endpoint, ca, expected).into()) }
+    if is_trusted {
+        Ok(())
+    } else {
+        Err(trust::untrusted(endpoint, ca, expected).into())
+    }
 }
 
 /// Logs out. A token in the environment is not revoked, because it belongs to a program.
@@ -129,11 +179,15 @@ fn verify_ca(trust: &Trust, endpoint: &str, ca: &Ca, given: Option<&str>) -> Res
 /// Fails if no node responds. The token is then kept for another attempt.
 pub(crate) async fn logout(args: LogoutArgs) -> Result<(), CliError> {
     let mut client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     client.trust.token = None;
     let trust = &client.trust;
     let endpoints = &args.client.endpoint;
-    let site_at_endpoint = endpoints.iter().find_map(|endpoint| trust.site_by_endpoint(endpoint));
+    let site_at_endpoint = endpoints
+        .iter()
+        .find_map(|endpoint| trust.site_by_endpoint(endpoint));
     let site = match find_tls_node(endpoints).await {
         Ok((_, ca)) => trust.site_by_ca(&ca).or(site_at_endpoint),
         Err(error) => Some(site_at_endpoint.ok_or(error)?),
@@ -145,21 +199,38 @@ pub(crate) async fn logout(args: LogoutArgs) -> Result<(), CliError> {
     let text = match &ended {
         Ok(true) => "logged out".to_owned(),
         Ok(false) => "you were not logged in to that site".to_owned(),
-        Err(failure) if args.forget => format!("the token was removed locally but not revoked ({})", failure.error.message),
+        Err(failure) if args.forget => format!(
+            "the token was removed locally but not revoked ({})",
+            failure.error.message
+        ),
         Err(failure) => return Err(failure.clone().into()),
     };
     if let Some(site) = site {
         credentials::update(|sites| {
             sites.retain(|stored| !args.forget || stored.id != site.id);
-            sites.iter_mut().filter(|stored| stored.id == site.id).for_each(|stored| stored.token.clear());
+            sites
+                .iter_mut()
+                .filter(|stored| stored.id == site.id)
+                .for_each(|stored| stored.token.clear());
         })?;
     }
     print_result(output, &json!({ "ended": ended == Ok(true) }), text)
 }
 
 async fn end_session(client: &Client) -> Result<(), Failure> {
-    match call_idempotent(client, async |mut node| node.logout(v1::LogoutRequest {}).await).await {
-        Err(failure) if !matches!(failure.code(), Some(ErrorCode::TokenEnded | ErrorCode::BadToken)) => Err(failure),
+    match call_idempotent(client, async |mut node| {
+        node.logout(v1::LogoutRequest {}).await
+    })
+    .await
+    {
+        Err(failure)
+            if !matches!(
+                failure.code(),
+                Some(ErrorCode::TokenEnded | ErrorCode::BadToken)
+            ) =>
+        {
+            Err(failure)
+        }
         _ => Ok(()),
     }
 }
@@ -175,7 +246,15 @@ pub(crate) async fn whoami(args: &ClientArgs) -> Result<(), CliError> {
         (true, true) => "not logged in; run `labkeeper login`".to_owned(),
         (true, false) => format!("{} (not authenticated)", args.actor()),
     };
-    let site = format!("{}, {}", identity.site_id, if identity.closed { "authentication on" } else { "authentication off" });
+    let site = format!(
+        "{}, {}",
+        identity.site_id,
+        if identity.closed {
+            "authentication on"
+        } else {
+            "authentication off"
+        }
+    );
     let expires = time(identity.ends_unix_ms).unwrap_or_default();
     let fields = [
         ("name", &name),
@@ -184,8 +263,16 @@ pub(crate) async fn whoami(args: &ClientArgs) -> Result<(), CliError> {
         ("site", &site),
         ("fingerprint", &identity.ca_fingerprint),
     ];
-    let rows: Vec<_> = fields.iter().filter(|(_, field)| !field.is_empty()).map(|(key, field)| row([key, field])).collect();
-    print_result(Output { json: args.json }, &to_json(&identity), columns(&rows).join("\n"))
+    let rows: Vec<_> = fields
+        .iter()
+        .filter(|(_, field)| !field.is_empty())
+        .map(|(key, field)| row([key, field]))
+        .collect();
+    print_result(
+        Output { json: args.json },
+        &to_json(&identity),
+        columns(&rows).join("\n"),
+    )
 }
 
 fn format_grants(identity: &v1::WhoAmIResponse) -> String {

@@ -26,7 +26,8 @@ pub(crate) struct OidcArgs {
 enum OidcCommand {
     /// Show the provider, the redirect URIs to register there, and the grants of its groups
     Show,
-    /// Set the provider and replace all its settings; prompts for the client secret, or reads it from standard input
+    /// Set the provider and replace all its settings; prompts for the client secret, or reads it
+    /// from standard input
     Set(ProviderArgs),
     /// Replace the grants of one of the provider's groups
     Grant {
@@ -102,13 +103,29 @@ pub(crate) async fn run(args: OidcArgs) -> Result<(), CliError> {
         }
         OidcCommand::Rm { reason } => {
             prepare_confidential(&mut client).await?;
-            set_provider(&client, v1::SetOidcProviderRequest { reason, id: new_id(), ..Default::default() }).await?;
+            set_provider(
+                &client,
+                v1::SetOidcProviderRequest {
+                    reason,
+                    id: new_id(),
+                    ..Default::default()
+                },
+            )
+            .await?;
         }
         OidcCommand::Grant { group, grants } => set_group(&client, group, grants).await?,
         OidcCommand::Revoke(group) => set_group(&client, group, vec![]).await?,
     }
-    let settings = call(&client, Retry::Idempotent, async |mut node| node.get_oidc(v1::GetOidcRequest {}).await).await?;
-    print_settings(Output { json: args.client.json }, &settings)
+    let settings = call(&client, Retry::Idempotent, async |mut node| {
+        node.get_oidc(v1::GetOidcRequest {}).await
+    })
+    .await?;
+    print_settings(
+        Output {
+            json: args.client.json,
+        },
+        &settings,
+    )
 }
 
 async fn call<T>(
@@ -116,7 +133,13 @@ async fn call<T>(
     retry: Retry,
     call: impl AsyncFn(OidcServiceClient<Channel>) -> Result<Response<T>, Status>,
 ) -> Result<T, Failure> {
-    client.call(retry, async |channel, _| call(OidcServiceClient::new(channel)).await.map(Response::into_inner)).await
+    client
+        .call(retry, async |channel, _| {
+            call(OidcServiceClient::new(channel))
+                .await
+                .map(Response::into_inner)
+        })
+        .await
 }
 
 fn provider_request(args: ProviderArgs) -> Result<v1::SetOidcProviderRequest, CliError> {
@@ -132,34 +155,92 @@ fn provider_request(args: ProviderArgs) -> Result<v1::SetOidcProviderRequest, Cl
         scopes: args.scopes.unwrap_or_default(),
         name_claim: args.name_claim.unwrap_or_default(),
         groups_claim: args.groups_claim.unwrap_or_default(),
-        token_lifetime_ms_max: args.token_lifetime.map_or(0, |lifetime| u64::try_from(lifetime.as_millis().max(1)).unwrap_or(u64::MAX)),
+        token_lifetime_ms_max: args.token_lifetime.map_or(0, |lifetime| {
+            u64::try_from(lifetime.as_millis().max(1)).unwrap_or(u64::MAX)
+        }),
     };
-    Ok(v1::SetOidcProviderRequest { provider: Some(provider), client_secret, reason: args.reason, id: new_id() })
+    Ok(v1::SetOidcProviderRequest {
+        provider: Some(provider),
+        client_secret,
+        reason: args.reason,
+        id: new_id(),
+    })
 }
 
 async fn set_provider(client: &Client, request: v1::SetOidcProviderRequest) -> Result<(), Failure> {
     // Each node would compute another ciphertext.
-    call(client, Retry::AtMostOnce, async |mut node| node.set_oidc_provider(request.clone()).await).await.map(drop)
+    call(client, Retry::AtMostOnce, async |mut node| {
+        node.set_oidc_provider(request.clone()).await
+    })
+    .await
+    .map(drop)
 }
 
-async fn set_group(client: &Client, GroupArgs { group, reason }: GroupArgs, grants: Vec<String>) -> Result<(), Failure> {
-    let request = v1::SetOidcGroupRequest { group, grants, reason, id: new_id() };
-    call(client, Retry::Idempotent, async |mut node| node.set_oidc_group(request.clone()).await).await.map(drop)
+async fn set_group(
+    client: &Client,
+    GroupArgs { group, reason }: GroupArgs,
+    grants: Vec<String>,
+) -> Result<(), Failure> {
+    let request = v1::SetOidcGroupRequest {
+        group,
+        grants,
+        reason,
+        id: new_id(),
+    };
+    call(client, Retry::Idempotent, async |mut node| {
+        node.set_oidc_group(request.clone()).await
+    })
+    .await
+    .map(drop)
 }
 
 fn print_settings(output: Output, settings: &v1::GetOidcResponse) -> Result<(), CliError> {
-    let v1::GetOidcResponse { provider, has_client_secret, groups, redirect_uris } = settings;
-    let mut rows = vec![row(["issuer", provider.as_ref().map_or("none; set one with `labkeeper oidc set`", |provider| &provider.issuer)])];
+    let v1::GetOidcResponse {
+        provider,
+        has_client_secret,
+        groups,
+        redirect_uris,
+    } = settings;
+    let mut rows = vec![row([
+        "issuer",
+        provider
+            .as_ref()
+            .map_or("none; set one with `labkeeper oidc set`", |provider| {
+                &provider.issuer
+            }),
+    ])];
     let mut provider_json = json!(null);
-    if let Some(v1::OidcProvider { issuer, client_id, label, scopes, name_claim, groups_claim, token_lifetime_ms_max }) = provider {
+    if let Some(v1::OidcProvider {
+        issuer,
+        client_id,
+        label,
+        scopes,
+        name_claim,
+        groups_claim,
+        token_lifetime_ms_max,
+    }) = provider
+    {
         rows.extend([
             row(["client id", client_id]),
-            row(["client secret", if *has_client_secret { "stored encrypted" } else { "none" }]),
+            row([
+                "client secret",
+                if *has_client_secret {
+                    "stored encrypted"
+                } else {
+                    "none"
+                },
+            ]),
             row(["label", label]),
             row(["scopes", scopes]),
             row(["name claim", name_claim]),
             row(["groups claim", groups_claim]),
-            row(["token lifetime", &format!("at most {} days", *token_lifetime_ms_max as f64 / 86_400_000.0)]),
+            row([
+                "token lifetime",
+                &format!(
+                    "at most {} days",
+                    *token_lifetime_ms_max as f64 / 86_400_000.0
+                ),
+            ]),
         ]);
         provider_json = json!({
             "issuer": issuer, "client_id": client_id, "has_client_secret": has_client_secret, "label": label, "scopes": scopes,
@@ -167,10 +248,25 @@ fn print_settings(output: Output, settings: &v1::GetOidcResponse) -> Result<(), 
         });
     }
     rows.extend(redirect_uris.iter().map(|uri| row(["redirect URI", uri])));
-    rows.extend(groups.iter().map(|group| row(["group", &format!("{}: {}", group.name, group.grants.join(" "))])));
+    rows.extend(groups.iter().map(|group| {
+        row([
+            "group",
+            &format!("{}: {}", group.name, group.grants.join(" ")),
+        ])
+    }));
     if provider.is_some() && groups.is_empty() {
-        rows.push(row(["group", "none, so no account can log in; add one with `labkeeper oidc grant GROUP GRANT`"]));
+        rows.push(row([
+            "group",
+            "none, so no account can log in; add one with `labkeeper oidc grant GROUP GRANT`",
+        ]));
     }
-    let groups: Vec<_> = groups.iter().map(|group| json!({ "name": group.name, "grants": group.grants })).collect();
-    print_result(output, &json!({ "provider": provider_json, "groups": groups, "redirect_uris": redirect_uris }), columns(&rows).join("\n"))
+    let groups: Vec<_> = groups
+        .iter()
+        .map(|group| json!({ "name": group.name, "grants": group.grants }))
+        .collect();
+    print_result(
+        output,
+        &json!({ "provider": provider_json, "groups": groups, "redirect_uris": redirect_uris }),
+        columns(&rows).join("\n"),
+    )
 }

@@ -1,4 +1,5 @@
-//! `labkeeper secret`: manages the URLs and passwords that the site file refers to by name. No command returns a secret's value.
+//! `labkeeper secret`: manages the URLs and passwords that the site file refers to by name. No
+//! command returns a secret's value.
 
 use super::{call_at_most_once, call_idempotent, parse_name, prepare_confidential, print_result};
 use crate::client::identity::new_id;
@@ -44,14 +45,24 @@ struct SecretNameArgs {
 /// Fails if the site rejects the request or no node responds.
 pub(crate) async fn run(args: SecretArgs) -> Result<(), CliError> {
     let mut client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     match args.command.unwrap_or(SecretCommand::Ls) {
         SecretCommand::Ls => {
-            let names = call_idempotent(&client, async |mut node| node.list_secrets(v1::ListSecretsRequest {}).await).await?.names;
+            let names = call_idempotent(&client, async |mut node| {
+                node.list_secrets(v1::ListSecretsRequest {}).await
+            })
+            .await?
+            .names;
             print_result(
                 output,
                 &json!({ "secrets": names }),
-                if names.is_empty() { "the site has no secrets".into() } else { names.join("\n") },
+                if names.is_empty() {
+                    "the site has no secrets".into()
+                } else {
+                    names.join("\n")
+                },
             )
         }
         SecretCommand::Set(SecretNameArgs { name, reason }) => {
@@ -62,7 +73,10 @@ pub(crate) async fn run(args: SecretArgs) -> Result<(), CliError> {
                 reason,
                 id: new_id(),
             };
-            call_at_most_once(&client, async |mut node| node.set_secret(request.clone()).await).await?;
+            call_at_most_once(&client, async |mut node| {
+                node.set_secret(request.clone()).await
+            })
+            .await?;
             print_result(
                 output,
                 &json!({ "name": name, "set": true }),
@@ -70,9 +84,20 @@ pub(crate) async fn run(args: SecretArgs) -> Result<(), CliError> {
             )
         }
         SecretCommand::Rm(SecretNameArgs { name, reason }) => {
-            let request = v1::RemoveSecretRequest { name: name.clone(), reason, id: new_id() };
-            call_idempotent(&client, async |mut node| node.remove_secret(request.clone()).await).await?;
-            print_result(output, &json!({ "name": name, "set": false }), format!("removed secret {name}"))
+            let request = v1::RemoveSecretRequest {
+                name: name.clone(),
+                reason,
+                id: new_id(),
+            };
+            call_idempotent(&client, async |mut node| {
+                node.remove_secret(request.clone()).await
+            })
+            .await?;
+            print_result(
+                output,
+                &json!({ "name": name, "set": false }),
+                format!("removed secret {name}"),
+            )
         }
     }
 }

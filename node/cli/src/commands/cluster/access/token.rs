@@ -35,7 +35,8 @@ struct CreateArgs {
     /// Label that describes the token's purpose
     #[arg(value_parser = parse_name)]
     label: String,
-    /// Roles or permissions, such as viewer or operator@device/magnet [default: all permissions of its user]
+    /// Roles or permissions, such as viewer or operator@device/magnet [default: all permissions of
+    /// its user]
     #[arg(value_name = "GRANT", value_parser = parse_grant)]
     grants: Vec<String>,
     /// User who owns the token [default: you]
@@ -71,13 +72,21 @@ struct RevokeArgs {
 /// Fails if the site rejects the request or no node responds.
 pub(crate) async fn run(args: TokenArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     match args.command.unwrap_or(TokenCommand::Ls) {
         TokenCommand::Ls => {
             let tokens = fetch(&client).await?;
             let header = row(["ID", "LABEL", "USER", "GRANTS", "USED", "EXPIRES", ""]);
-            let rows: Vec<_> = std::iter::once(header).chain(tokens.iter().map(cells)).collect();
-            print_result(output, &json!({ "tokens": tokens.iter().map(to_json).collect::<Vec<_>>() }), columns(&rows).join("\n"))
+            let rows: Vec<_> = std::iter::once(header)
+                .chain(tokens.iter().map(cells))
+                .collect();
+            print_result(
+                output,
+                &json!({ "tokens": tokens.iter().map(to_json).collect::<Vec<_>>() }),
+                columns(&rows).join("\n"),
+            )
         }
         TokenCommand::Create(args) => create(&client, output, args).await,
         TokenCommand::Revoke(args) => revoke(&client, output, args).await,
@@ -85,42 +94,105 @@ pub(crate) async fn run(args: TokenArgs) -> Result<(), CliError> {
 }
 
 async fn fetch(client: &Client) -> Result<Vec<v1::TokenStatus>, CliError> {
-    Ok(call_idempotent(client, async |mut node| node.list_tokens(v1::ListTokensRequest {}).await).await?.tokens)
+    Ok(call_idempotent(client, async |mut node| {
+        node.list_tokens(v1::ListTokensRequest {}).await
+    })
+    .await?
+    .tokens)
 }
 
 /// Creates a token. Only the token goes to standard output, so that it can be redirected to a file.
 async fn create(client: &Client, output: Output, args: CreateArgs) -> Result<(), CliError> {
-    let CreateArgs { label, grants, user, site, lasts, reason } = args;
+    let CreateArgs {
+        label,
+        grants,
+        user,
+        site,
+        lasts,
+        reason,
+    } = args;
     let valid_ms = u64::try_from(lasts.as_millis().max(1)).unwrap_or(u64::MAX);
-    let request = v1::CreateTokenRequest { label, person: user.unwrap_or_default(), of_site: site, grants, valid_ms, reason };
-    let created = call_at_most_once(client, async |mut node| node.create_token(request.clone()).await).await?;
+    let request = v1::CreateTokenRequest {
+        label,
+        person: user.unwrap_or_default(),
+        of_site: site,
+        grants,
+        valid_ms,
+        reason,
+    };
+    let created = call_at_most_once(client, async |mut node| {
+        node.create_token(request.clone()).await
+    })
+    .await?;
     let status = created.status.unwrap_or_default();
     if !output.json {
-        note(format!("token {} expires at {}; it is shown only once", status.token_id, time(status.ends_unix_ms).unwrap_or_default()));
+        note(format!(
+            "token {} expires at {}; it is shown only once",
+            status.token_id,
+            time(status.ends_unix_ms).unwrap_or_default()
+        ));
     }
     let mut json = to_json(&status);
     json["token"] = created.token.as_str().into();
     print_result(output, &json, created.token)
 }
 
-async fn revoke(client: &Client, output: Output, RevokeArgs { which, user, reason }: RevokeArgs) -> Result<(), CliError> {
+async fn revoke(
+    client: &Client,
+    output: Output,
+    RevokeArgs {
+        which,
+        user,
+        reason,
+    }: RevokeArgs,
+) -> Result<(), CliError> {
     let id = match which {
-        Some(which) if CredentialId::parse(&which).is_none() => Some(id_by_label(&fetch(client).await?, &which)?),
+        Some(which) if CredentialId::parse(&which).is_none() => {
+            Some(id_by_label(&fetch(client).await?, &which)?)
+        }
         id => id,
     };
-    let (token_id, user_name) = (id.clone().unwrap_or_default(), user.clone().unwrap_or_default());
-    let text = if id.is_some() { format!("revoked token {token_id}") } else { format!("revoked all sessions and tokens of {user_name}") };
-    let request = v1::RevokeTokenRequest { token_id, person: user_name, reason, id: new_id() };
-    call_idempotent(client, async |mut node| node.revoke_token(request.clone()).await).await?;
-    print_result(output, &json!({ "id": id, "user": user, "revoked": true }), text)
+    let (token_id, user_name) = (
+        id.clone().unwrap_or_default(),
+        user.clone().unwrap_or_default(),
+    );
+    let text = if id.is_some() {
+        format!("revoked token {token_id}")
+    } else {
+        format!("revoked all sessions and tokens of {user_name}")
+    };
+    let request = v1::RevokeTokenRequest {
+        token_id,
+        person: user_name,
+        reason,
+        id: new_id(),
+    };
+    call_idempotent(client, async |mut node| {
+        node.revoke_token(request.clone()).await
+    })
+    .await?;
+    print_result(
+        output,
+        &json!({ "id": id, "user": user, "revoked": true }),
+        text,
+    )
 }
 
-/// Returns the id of the only token with this label. Errors do not quote the label, because the user may have passed the token itself.
+/// Returns the id of the only token with this label. Errors do not quote the label, because the
+/// user may have passed the token itself.
 fn id_by_label(tokens: &[v1::TokenStatus], label: &str) -> Result<String, CliError> {
-    let ids: Vec<&str> = tokens.iter().filter(|token| !token.session && token.label == label).map(|token| &*token.token_id).collect();
+    let ids: Vec<&str> = tokens
+        .iter()
+        .filter(|token| !token.session && token.label == label)
+        .map(|token| &*token.token_id)
+        .collect();
     match ids[..] {
         [id] => Ok(id.to_owned()),
-        [] => Err(CliError::failed_with(ErrorCode::UnknownToken, "no token has this id or label", "see `labkeeper token ls`")),
+        [] => Err(CliError::failed_with(
+            ErrorCode::UnknownToken,
+            "no token has this id or label",
+            "see `labkeeper token ls`",
+        )),
         _ => Err(CliError::usage(
             ErrorCode::BadRequest,
             format!("several tokens have this label: {}", ids.join(", ")),
@@ -130,7 +202,8 @@ fn id_by_label(tokens: &[v1::TokenStatus], label: &str) -> Result<String, CliErr
 }
 
 fn cells(token: &v1::TokenStatus) -> Vec<String> {
-    let or_placeholder = |text: &str, otherwise: &str| if text.is_empty() { otherwise } else { text }.to_owned();
+    let or_placeholder =
+        |text: &str, otherwise: &str| if text.is_empty() { otherwise } else { text }.to_owned();
     let when = |unix_ms| time(unix_ms).unwrap_or_else(|| "-".to_owned());
     row([
         &token.token_id,
@@ -139,7 +212,11 @@ fn cells(token: &v1::TokenStatus) -> Vec<String> {
         &or_placeholder(&token.grants.join(" "), "(the user's)"),
         &when(token.used_unix_ms),
         &when(token.ends_unix_ms),
-        if token.exposed { "! was sent without TLS: revoke it" } else { "" },
+        if token.exposed {
+            "! was sent without TLS: revoke it"
+        } else {
+            ""
+        },
     ])
 }
 
@@ -155,15 +232,29 @@ mod tests {
     use super::*;
 
     fn token(id: &str, label: &str) -> v1::TokenStatus {
-        v1::TokenStatus { token_id: id.into(), label: label.into(), ends_unix_ms: 1_772_366_400_123, ..Default::default() }
+        v1::TokenStatus {
+            token_id: id.into(),
+            label: label.into(),
+            ends_unix_ms: 1_772_366_400_123,
+            ..Default::default()
+        }
     }
 
     #[test]
     fn label_identifies_a_token_only_if_it_is_unique() {
-        let tokens = [token("1", "scan"), token("2", "grafana"), token("3", "scan")];
+        let tokens = [
+            token("1", "scan"),
+            token("2", "grafana"),
+            token("3", "scan"),
+        ];
         assert_eq!(id_by_label(&tokens, "grafana"), Ok("2".into()));
-        assert!(id_by_label(&tokens, "scan").is_err_and(|error| error.to_string().contains("1, 3")));
-        assert!(id_by_label(&tokens, "lk_pat_x").is_err_and(|error| !error.to_string().contains("lk_pat_x")));
+        assert!(
+            id_by_label(&tokens, "scan").is_err_and(|error| error.to_string().contains("1, 3"))
+        );
+        assert!(
+            id_by_label(&tokens, "lk_pat_x")
+                .is_err_and(|error| !error.to_string().contains("lk_pat_x"))
+        );
     }
 
     #[test]

@@ -16,7 +16,8 @@ use row::AuditRow;
 use std::path::PathBuf;
 use tonic::Response;
 
-/// The number of entries per request, which is the most that a node returns. At 4 KB for the largest entry, a page has at most 4 MB.
+/// The number of entries per request, which is the most that a node returns. At 4 KB for the
+/// largest entry, a page has at most 4 MB.
 const PAGE_SIZE: u32 = 1_000;
 
 /// List, verify and export the audit log
@@ -55,7 +56,8 @@ pub(crate) struct LsArgs {
 /// Arguments of `verify`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct VerifyArgs {
-    /// File written by `audit export`; without it, every node that responds is checked, and a warning names the others
+    /// File written by `audit export`; without it, every node that responds is checked, and a
+    /// warning names the others
     file: Option<PathBuf>,
     /// Start at the entry with this number
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
@@ -99,22 +101,42 @@ pub(crate) async fn run(args: AuditArgs) -> Result<(), CliError> {
 }
 
 async fn ls(args: &LsArgs) -> Result<(), CliError> {
-    let page = fetch_page(&Client::new(&args.client)?, args.from.unwrap_or(0), args.limit).await?;
+    let page = fetch_page(
+        &Client::new(&args.client)?,
+        args.from.unwrap_or(0),
+        args.limit,
+    )
+    .await?;
     warn_of_gap(args.from.unwrap_or(0), &page);
     if page.next_from > 0 {
-        note(format!("the list ends early; continue with --from {}", page.next_from));
+        note(format!(
+            "the list ends early; continue with --from {}",
+            page.next_from
+        ));
     }
     let rows = chain_rows(page);
-    let output = Output { json: args.client.json };
-    if output.json { output.json(&rows, JsonLayout::Document) } else { output.table(&row::table(&rows)) }
+    let output = Output {
+        json: args.client.json,
+    };
+    if output.json {
+        output.json(&rows, JsonLayout::Document)
+    } else {
+        output.table(&row::table(&rows))
+    }
 }
 
 /// Warns if a page that was requested from a number skips entries that its node should have.
 fn warn_of_gap(from: u64, page: &v1::ListAuditResponse) {
     let expected = from.max(page.expected_from);
-    let first = page.entries.first().map_or(page.next_from, |entry| entry.number);
+    let first = page
+        .entries
+        .first()
+        .map_or(page.next_from, |entry| entry.number);
     if from > 0 && page.expected_from > 0 && !page.partial && first > expected {
-        note(format!("warning: at this node, entries {expected} to {} are missing", first - 1));
+        note(format!(
+            "warning: at this node, entries {expected} to {} are missing",
+            first - 1
+        ));
     }
 }
 
@@ -148,14 +170,20 @@ async fn export(args: &ExportArgs) -> Result<(), CliError> {
 struct Pages<'a> {
     client: &'a Client,
     from: u64,
-    /// The number of the newest entry at the first request. Reading ends there, even if a sweep adds entries faster.
+    /// The number of the newest entry at the first request. Reading ends there, even if a sweep
+    /// adds entries faster.
     end: Option<u64>,
     is_done: bool,
 }
 
 impl<'a> Pages<'a> {
     fn new(client: &'a Client, from: u64) -> Self {
-        Self { client, from, end: None, is_done: false }
+        Self {
+            client,
+            from,
+            end: None,
+            is_done: false,
+        }
     }
 
     /// Returns the description of a gap before the next page, if there is one, and that page.
@@ -171,15 +199,24 @@ impl<'a> Pages<'a> {
         let next_from = response.next_from;
         let rows = chain_rows(response);
         let first = rows.first().map_or(next_from, |row| row.number);
-        let next = rows.last().map_or(next_from, |row| row.number.saturating_add(1));
+        let next = rows
+            .last()
+            .map_or(next_from, |row| row.number.saturating_add(1));
         self.is_done = next <= self.from || next > end;
         self.from = next;
-        Ok(((first > expected).then(|| format!("entries {expected} to {} are missing", first - 1)), rows))
+        Ok((
+            (first > expected).then(|| format!("entries {expected} to {} are missing", first - 1)),
+            rows,
+        ))
     }
 }
 
 /// Like [`fetch_page`], but fails if the user may see only a part of the audit log.
-async fn fetch_complete_page(client: &Client, from: u64, limit: u32) -> Result<v1::ListAuditResponse, CliError> {
+async fn fetch_complete_page(
+    client: &Client,
+    from: u64,
+    limit: u32,
+) -> Result<v1::ListAuditResponse, CliError> {
     let response = fetch_page(client, from, limit).await?;
     if response.partial {
         return Err(CliError::failed(
@@ -190,11 +227,23 @@ async fn fetch_complete_page(client: &Client, from: u64, limit: u32) -> Result<v
     Ok(response)
 }
 
-async fn fetch_page(client: &Client, from: u64, limit: u32) -> Result<v1::ListAuditResponse, Failure> {
+async fn fetch_page(
+    client: &Client,
+    from: u64,
+    limit: u32,
+) -> Result<v1::ListAuditResponse, Failure> {
     client
         .call(Retry::Idempotent, async |channel, _| {
-            let mut service = AuditServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-            service.list_audit(v1::ListAuditRequest { from, limit, ..Default::default() }).await.map(Response::into_inner)
+            let mut service =
+                AuditServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service
+                .list_audit(v1::ListAuditRequest {
+                    from,
+                    limit,
+                    ..Default::default()
+                })
+                .await
+                .map(Response::into_inner)
         })
         .await
 }

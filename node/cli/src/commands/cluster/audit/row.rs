@@ -1,5 +1,6 @@
-//! The export format of an audit entry: one JSON object per line, or one CSV line. Each entry includes the hash of the previous one, so any
-//! contiguous part of an export can be verified on its own.
+//! The export format of an audit entry: one JSON object per line, or one CSV line. Each entry
+//! includes the hash of the previous one, so any contiguous part of an export can be verified on
+//! its own.
 
 use crate::error::CliError;
 use crate::output::row;
@@ -32,22 +33,28 @@ pub(super) struct AuditRow {
     /// In hexadecimal, like [`AuditRow::hash`].
     hash_before: String,
     pub(super) hash: Option<String>,
-    /// Omitted, like [`AuditRow::from`], if the user was not authenticated. Version 0.1 can therefore verify the exports of a site without
-    /// authentication.
+    /// Omitted, like [`AuditRow::from`], if the user was not authenticated. Version 0.1 can
+    /// therefore verify the exports of a site without authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     proof: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<String>,
-    /// The node's current wording of `detail`, if it differs. Only the table shows it, because the hash does not cover it.
+    /// The node's current wording of `detail`, if it differs. Only the table shows it, because the
+    /// hash does not cover it.
     #[serde(skip)]
     reworded_detail: Option<String>,
 }
 
 impl AuditRow {
-    /// Builds a row from a node's entry and the hash of the previous entry. That hash is empty if it comes from a version without hashes.
+    /// Builds a row from a node's entry and the hash of the previous entry. That hash is empty if
+    /// it comes from a version without hashes.
     pub(super) fn new(hash_before: &[u8], wire: v1::AuditEntry) -> Self {
         let non_empty = |text: String| (!text.is_empty()).then_some(text);
-        let hash_before = if hash_before.is_empty() { &GENESIS } else { hash_before };
+        let hash_before = if hash_before.is_empty() {
+            &GENESIS
+        } else {
+            hash_before
+        };
         Self {
             number: wire.number,
             log_index: wire.log_index,
@@ -75,23 +82,46 @@ impl AuditRow {
 
     /// Returns a copy in which both optional columns are present.
     fn with_all_columns(&self) -> Self {
-        Self { proof: Some(self.proof.clone().unwrap_or_default()), from: Some(self.from.clone().unwrap_or_default()), ..self.clone() }
+        Self {
+            proof: Some(self.proof.clone().unwrap_or_default()),
+            from: Some(self.from.clone().unwrap_or_default()),
+            ..self.clone()
+        }
     }
 
     /// Applies a function to every field that can hold a user's text.
     fn map_texts(mut self, change: impl Fn(&str) -> String) -> Self {
-        let texts = [&mut self.by, &mut self.target, &mut self.detail, &mut self.before, &mut self.after, &mut self.reason];
-        for text in texts.into_iter().chain(&mut self.proof).chain(&mut self.from) {
+        let texts = [
+            &mut self.by,
+            &mut self.target,
+            &mut self.detail,
+            &mut self.before,
+            &mut self.after,
+            &mut self.reason,
+        ];
+        for text in texts
+            .into_iter()
+            .chain(&mut self.proof)
+            .chain(&mut self.from)
+        {
             *text = change(text);
         }
         self
     }
 
-    /// Reverses [`escape`]. Exports before version 0.3 were not escaped, so a row whose hash already matches is returned unchanged.
+    /// Reverses [`escape`]. Exports before version 0.3 were not escaped, so a row whose hash
+    /// already matches is returned unchanged.
     fn unescaped(self) -> Self {
-        let is_intact =
-            self.previous_hash().ok().zip(self.entry().ok()).is_some_and(|(before, entry)| entry.hash == Some(hash_of(&before, &entry)));
-        if is_intact { self } else { self.map_texts(|text| text.strip_prefix('\'').unwrap_or(text).to_owned()) }
+        let is_intact = self
+            .previous_hash()
+            .ok()
+            .zip(self.entry().ok())
+            .is_some_and(|(before, entry)| entry.hash == Some(hash_of(&before, &entry)));
+        if is_intact {
+            self
+        } else {
+            self.map_texts(|text| text.strip_prefix('\'').unwrap_or(text).to_owned())
+        }
     }
 
     /// Returns the hash of the previous entry.
@@ -99,7 +129,8 @@ impl AuditRow {
     /// # Errors
     /// Fails if `hash_before` is not a valid hash.
     pub(super) fn previous_hash(&self) -> Result<Hash, String> {
-        Hash::from_hex(&self.hash_before).map_err(|_| format!("entry {}: hash_before is not a valid hash", self.number))
+        Hash::from_hex(&self.hash_before)
+            .map_err(|_| format!("entry {}: hash_before is not a valid hash", self.number))
     }
 
     /// Converts the row back to an audit entry, so that its hash can be computed.
@@ -107,13 +138,21 @@ impl AuditRow {
     /// # Errors
     /// Fails if a field cannot be parsed.
     pub(super) fn entry(&self) -> Result<AuditEntry, String> {
-        let invalid = |key: &str, text: &str| format!("entry {}: invalid {key} {text:?}", self.number);
+        let invalid =
+            |key: &str, text: &str| format!("entry {}: invalid {key} {text:?}", self.number);
         let time: jiff::Timestamp = self.time.parse().map_err(|_| invalid("time", &self.time))?;
-        let code = |text: &String| text.strip_prefix("LAB")?.parse().ok().and_then(ErrorCode::from_number);
+        let code = |text: &String| {
+            text.strip_prefix("LAB")?
+                .parse()
+                .ok()
+                .and_then(ErrorCode::from_number)
+        };
         Ok(AuditEntry {
             number: self.number,
             log_index: self.log_index,
-            time: Timestamp(i64::try_from(time.as_nanosecond()).map_err(|_| invalid("time", &self.time))?),
+            time: Timestamp(
+                i64::try_from(time.as_nanosecond()).map_err(|_| invalid("time", &self.time))?,
+            ),
             actor: self.by.clone(),
             action: self.action.clone(),
             target: self.target.clone(),
@@ -123,23 +162,42 @@ impl AuditRow {
             after: self.after.clone(),
             auth_method: self.proof.clone().unwrap_or_default(),
             from: self.from.clone().unwrap_or_default(),
-            command_id: self.command_id.as_ref().map(|id| CommandId::parse(id).ok_or_else(|| invalid("command_id", id))).transpose()?,
-            refused: self.refused.as_ref().map(|text| code(text).ok_or_else(|| invalid("refused", text))).transpose()?,
-            hash: self.hash.as_ref().map(|hash| Hash::from_hex(hash).map_err(|_| invalid("hash", hash))).transpose()?,
+            command_id: self
+                .command_id
+                .as_ref()
+                .map(|id| CommandId::parse(id).ok_or_else(|| invalid("command_id", id)))
+                .transpose()?,
+            refused: self
+                .refused
+                .as_ref()
+                .map(|text| code(text).ok_or_else(|| invalid("refused", text)))
+                .transpose()?,
+            hash: self
+                .hash
+                .as_ref()
+                .map(|hash| Hash::from_hex(hash).map_err(|_| invalid("hash", hash)))
+                .transpose()?,
         })
     }
 }
 
 /// Keeps a spreadsheet from evaluating a text as a formula. A negative number stays a number.
 fn escape(text: &str) -> String {
-    let is_number =
-        text.strip_prefix('-').is_some_and(|digits| !digits.is_empty() && digits.chars().all(|c| c.is_ascii_digit() || c == '.'));
-    if is_number { text.to_owned() } else { escape_cell(text) }
+    let is_number = text.strip_prefix('-').is_some_and(|digits| {
+        !digits.is_empty() && digits.chars().all(|c| c.is_ascii_digit() || c == '.')
+    });
+    if is_number {
+        text.to_owned()
+    } else {
+        escape_cell(text)
+    }
 }
 
 /// Returns the entries as table rows, starting with the header.
 pub(super) fn table(rows: &[AuditRow]) -> Vec<Vec<String>> {
-    let header = row(["NUMBER", "TIME", "BY", "ACTION", "TARGET", "DETAIL", "REASON", "REFUSED"]);
+    let header = row([
+        "NUMBER", "TIME", "BY", "ACTION", "TARGET", "DETAIL", "REASON", "REFUSED",
+    ]);
     let cells = |entry: &AuditRow| {
         let refused = entry.refused.as_deref().unwrap_or("");
         row([
@@ -153,10 +211,17 @@ pub(super) fn table(rows: &[AuditRow]) -> Vec<Vec<String>> {
             refused,
         ])
     };
-    let mut table: Vec<_> = std::iter::once(header).chain(rows.iter().map(cells)).collect();
+    let mut table: Vec<_> = std::iter::once(header)
+        .chain(rows.iter().map(cells))
+        .collect();
     if rows.iter().any(AuditRow::has_auth_details) {
-        let auth_cells = rows.iter().map(|entry| row([&entry.proof, &entry.from].map(|cell| cell.as_deref().unwrap_or(""))));
-        for (line, auth_cells) in table.iter_mut().zip(std::iter::once(row(["CREDENTIAL", "FROM"])).chain(auth_cells)) {
+        let auth_cells = rows.iter().map(|entry| {
+            row([&entry.proof, &entry.from].map(|cell| cell.as_deref().unwrap_or("")))
+        });
+        for (line, auth_cells) in table
+            .iter_mut()
+            .zip(std::iter::once(row(["CREDENTIAL", "FROM"])).chain(auth_cells))
+        {
             // Insert the columns after `BY`.
             line.splice(3..3, auth_cells);
         }
@@ -170,7 +235,10 @@ pub(super) fn table(rows: &[AuditRow]) -> Vec<Vec<String>> {
 /// Fails only if serialization fails, which no row can cause.
 pub(super) fn to_jsonl(rows: &[AuditRow]) -> Result<String, CliError> {
     let line = |row| serde_json::to_string(row).map(|line| line + "\n");
-    rows.iter().map(line).collect::<Result<_, _>>().map_err(|error| CliError::internal(format!("writing JSON: {error}")))
+    rows.iter()
+        .map(line)
+        .collect::<Result<_, _>>()
+        .map_err(|error| CliError::internal(format!("writing JSON: {error}")))
 }
 
 /// Formats the rows as CSV with a header line.
@@ -185,11 +253,24 @@ pub(super) fn to_csv(rows: &[AuditRow]) -> Result<String, CliError> {
 ///
 /// # Errors
 /// As [`to_csv`].
-pub(super) fn write_csv(rows: &[AuditRow], has_header: bool, needs_all_columns: bool) -> Result<String, CliError> {
-    let csv_error = |error: &dyn std::fmt::Display| CliError::internal(format!("writing CSV: {error}"));
-    let mut writer = csv::WriterBuilder::new().has_headers(has_header).from_writer(vec![]);
+pub(super) fn write_csv(
+    rows: &[AuditRow],
+    has_header: bool,
+    needs_all_columns: bool,
+) -> Result<String, CliError> {
+    let csv_error =
+        |error: &dyn std::fmt::Display| CliError::internal(format!("writing CSV: {error}"));
+    let mut writer = csv::WriterBuilder::new()
+        .has_headers(has_header)
+        .from_writer(vec![]);
     rows.iter()
-        .map(|row| if needs_all_columns { row.with_all_columns() } else { row.clone() })
+        .map(|row| {
+            if needs_all_columns {
+                row.with_all_columns()
+            } else {
+                row.clone()
+            }
+        })
         .try_for_each(|row| writer.serialize(row.map_texts(escape)))
         .map_err(|error| csv_error(&error))?;
     let bytes = writer.into_inner().map_err(|error| csv_error(&error))?;
@@ -197,7 +278,9 @@ pub(super) fn write_csv(rows: &[AuditRow], has_header: bool, needs_all_columns: 
 }
 
 /// Parses an export in either format, row by row. An error names its position.
-pub(super) fn read<'a>(mut input: impl BufRead + 'a) -> Box<dyn Iterator<Item = Result<AuditRow, String>> + 'a> {
+pub(super) fn read<'a>(
+    mut input: impl BufRead + 'a,
+) -> Box<dyn Iterator<Item = Result<AuditRow, String>> + 'a> {
     let start = match input.fill_buf() {
         Ok(start) => start,
         Err(error) => return Box::new(std::iter::once(Err(error.to_string()))),
@@ -205,15 +288,21 @@ pub(super) fn read<'a>(mut input: impl BufRead + 'a) -> Box<dyn Iterator<Item = 
     if start.is_empty() || start.starts_with(b"{") {
         return Box::new(input.lines().enumerate().map(|(i, line)| {
             let line = line.map_err(|error| format!("line {}: {error}", i + 1))?;
-            serde_json::from_str::<AuditRow>(&line).map_err(|error| format!("line {}: {error}", i + 1))
+            serde_json::from_str::<AuditRow>(&line)
+                .map_err(|error| format!("line {}: {error}", i + 1))
         }));
     }
     // A disk image that is given by mistake would otherwise be read into memory as one line.
     if !start.contains(&b'\n') {
-        return Box::new(std::iter::once(Err("line 1: it is neither a JSON object nor a CSV header".to_owned())));
+        return Box::new(std::iter::once(Err(
+            "line 1: it is neither a JSON object nor a CSV header".to_owned(),
+        )));
     }
     let rows = csv::Reader::from_reader(input).into_deserialize::<AuditRow>();
-    Box::new(rows.map(|row| row.map(AuditRow::unescaped).map_err(|error| error.to_string())))
+    Box::new(rows.map(|row| {
+        row.map(AuditRow::unescaped)
+            .map_err(|error| error.to_string())
+    }))
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! `labkeeper audit verify`: verifies the hash chain of an exported file or of every node. Also compares the nodes with each other.
+//! `labkeeper audit verify`: verifies the hash chain of an exported file or of every node. Also
+//! compares the nodes with each other.
 
 use super::super::status;
 use super::row::{self, AuditRow};
@@ -14,7 +15,8 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Maps an entry number to the first node that returned the entry, and to the entry's hash on that node.
+/// Maps an entry number to the first node that returned the entry, and to the entry's hash on that
+/// node.
 type Seen = BTreeMap<u64, (String, Option<String>)>;
 
 /// The verification result of one file or node. Its keys are stable.
@@ -41,7 +43,11 @@ struct VerifyResult {
 
 impl VerifyResult {
     fn new(place: String) -> Self {
-        Self { place, asked: true, ..Self::default() }
+        Self {
+            place,
+            asked: true,
+            ..Self::default()
+        }
     }
 
     /// Verifies the next entry. Only the first problem is kept.
@@ -49,12 +55,27 @@ impl VerifyResult {
     /// # Errors
     /// Fails if the entry cannot be parsed.
     fn add(&mut self, row: &AuditRow) -> Result<(), CliError> {
-        let file_error = |message: String| CliError::failed(ErrorCode::BadAuditFile, format!("{}: {message}", self.place));
-        let anchor = self.anchor.map_or_else(|| row.previous_hash(), Ok).map_err(file_error)?;
+        let file_error = |message: String| {
+            CliError::failed(
+                ErrorCode::BadAuditFile,
+                format!("{}: {message}", self.place),
+            )
+        };
+        let anchor = self
+            .anchor
+            .map_or_else(|| row.previous_hash(), Ok)
+            .map_err(file_error)?;
         let entry = row.entry().map_err(file_error)?;
         let number = self.last.map_or(row.number, |last| last.saturating_add(1));
-        let out_of_order = chain::ChainBreak { number, kind: chain::ChainBreakKind::OutOfOrder { found: row.number } };
-        let problem = if row.number == number { chain::verify(anchor, [&entry]).err() } else { Some(out_of_order) };
+        let out_of_order = chain::ChainBreak {
+            number,
+            kind: chain::ChainBreakKind::OutOfOrder { found: row.number },
+        };
+        let problem = if row.number == number {
+            chain::verify(anchor, [&entry]).err()
+        } else {
+            Some(out_of_order)
+        };
         self.report(problem.map(|problem| problem.to_string()));
         self.anchor = Some(entry.hash.unwrap_or(anchor));
         self.entries += 1;
@@ -74,7 +95,9 @@ impl VerifyResult {
 /// # Errors
 /// Fails if the file cannot be read, no node responds, or verification fails.
 pub(super) async fn run(args: &VerifyArgs) -> Result<(), CliError> {
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     let results = match &args.file {
         Some(file) => vec![verify_file(file, args.from)?],
         None => verify_all_nodes(&Client::new(&args.client)?, args.from).await?,
@@ -82,13 +105,29 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), CliError> {
     if output.json {
         output.json(&results, JsonLayout::Document)?;
     } else {
-        results.iter().try_for_each(|result| output.line(describe(result)))?;
+        results
+            .iter()
+            .try_for_each(|result| output.line(describe(result)))?;
     }
-    let problems: Vec<String> = results.iter().filter_map(|v| v.error.as_ref().map(|error| format!("{}: {error}", v.place))).collect();
+    let problems: Vec<String> = results
+        .iter()
+        .filter_map(|v| {
+            v.error
+                .as_ref()
+                .map(|error| format!("{}: {error}", v.place))
+        })
+        .collect();
     if let Some(warning) = incomplete_warning(&results)? {
         note(warning);
     }
-    if problems.is_empty() { Ok(()) } else { Err(CliError::failed(ErrorCode::AuditBroken, problems.join(", "))) }
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(CliError::failed(
+            ErrorCode::AuditBroken,
+            problems.join(", "),
+        ))
+    }
 }
 
 /// Returns a warning that names the nodes that did not respond, if there are any.
@@ -96,18 +135,32 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), CliError> {
 /// # Errors
 /// Fails if none of the nodes responded, because nothing was verified.
 fn incomplete_warning(results: &[VerifyResult]) -> Result<Option<String>, CliError> {
-    let missing: Vec<&str> = results.iter().filter(|result| !result.asked).map(|result| result.place.as_str()).collect();
+    let missing: Vec<&str> = results
+        .iter()
+        .filter(|result| !result.asked)
+        .map(|result| result.place.as_str())
+        .collect();
     let names = missing.join(", ");
     match results.len() - missing.len() {
         _ if missing.is_empty() => Ok(None),
-        0 => Err(CliError::failed(ErrorCode::NodeUnreachable, format!("no audit log was verified; unreachable: {names}"))),
-        checked => Ok(Some(format!("warning: only {checked} of {} nodes responded; not verified or compared: {names}", results.len()))),
+        0 => Err(CliError::failed(
+            ErrorCode::NodeUnreachable,
+            format!("no audit log was verified; unreachable: {names}"),
+        )),
+        checked => Ok(Some(format!(
+            "warning: only {checked} of {} nodes responded; not verified or compared: {names}",
+            results.len()
+        ))),
     }
 }
 
 fn verify_file(file: &Path, from: u64) -> Result<VerifyResult, CliError> {
     let file_error = |message: String| {
-        CliError::usage(ErrorCode::BadAuditFile, format!("{}: {message}", file.display()), ErrorCode::BadAuditFile.remedy())
+        CliError::usage(
+            ErrorCode::BadAuditFile,
+            format!("{}: {message}", file.display()),
+            ErrorCode::BadAuditFile.remedy(),
+        )
     };
     let input = std::fs::File::open(file).map_err(|error| file_error(error.to_string()))?;
     let mut result = VerifyResult::new(file.display().to_string());
@@ -130,22 +183,42 @@ async fn verify_all_nodes(client: &Client, from: u64) -> Result<Vec<VerifyResult
         let remote = Client::with_endpoints(vec![node.grpc], client.timeout())?;
         let is_local = is_at_socket && node.name == status.answered_by;
         let mut result = VerifyResult::new(node.name.clone());
-        match verify_node(Pages::new(if is_local { client } else { &remote }, from), &mut result, &mut seen).await {
+        match verify_node(
+            Pages::new(if is_local { client } else { &remote }, from),
+            &mut result,
+            &mut seen,
+        )
+        .await
+        {
             Ok(()) => {}
-            Err(error) if error.is_access_error() && (is_local || !is_at_socket) => return Err(error),
+            Err(error) if error.is_access_error() && (is_local || !is_at_socket) => {
+                return Err(error);
+            }
             Err(error)
-                if result.error.is_some() || error.has_code(ErrorCode::DataDirUnusable) || error.has_code(ErrorCode::BadAuditFile) =>
+                if result.error.is_some()
+                    || error.has_code(ErrorCode::DataDirUnusable)
+                    || error.has_code(ErrorCode::BadAuditFile) =>
             {
                 result.report(Some(error.to_string()));
             }
-            Err(error) => result = VerifyResult { place: node.name, needs_login: error.is_access_error(), ..VerifyResult::default() },
+            Err(error) => {
+                result = VerifyResult {
+                    place: node.name,
+                    needs_login: error.is_access_error(),
+                    ..VerifyResult::default()
+                }
+            }
         }
         results.push(result);
     }
     Ok(results)
 }
 
-async fn verify_node(mut pages: Pages<'_>, result: &mut VerifyResult, seen: &mut Seen) -> Result<(), CliError> {
+async fn verify_node(
+    mut pages: Pages<'_>,
+    result: &mut VerifyResult,
+    seen: &mut Seen,
+) -> Result<(), CliError> {
     while !pages.is_done {
         let (gap, mut rows) = pages.fetch().await?;
         result.report(gap);
@@ -159,14 +232,19 @@ async fn verify_node(mut pages: Pages<'_>, result: &mut VerifyResult, seen: &mut
     Ok(())
 }
 
-/// Finds the first entry whose hash differs from another node's. A recomputed chain is valid in itself, but differs from the other nodes'
-/// chains.
+/// Finds the first entry whose hash differs from another node's. A recomputed chain is valid in
+/// itself, but differs from the other nodes' chains.
 fn first_difference(seen: &mut Seen, node: &str, rows: &[AuditRow]) -> Option<String> {
     let mut found = None;
     for row in rows {
-        let (other, hash) = seen.entry(row.number).or_insert_with(|| (node.to_owned(), row.hash.clone()));
+        let (other, hash) = seen
+            .entry(row.number)
+            .or_insert_with(|| (node.to_owned(), row.hash.clone()));
         if *hash != row.hash && found.is_none() {
-            found = Some(format!("entry {} differs from the one on {other}", row.number));
+            found = Some(format!(
+                "entry {} differs from the one on {other}",
+                row.number
+            ));
         }
     }
     found
@@ -175,12 +253,19 @@ fn first_difference(seen: &mut Seen, node: &str, rows: &[AuditRow]) -> Option<St
 fn describe(result: &VerifyResult) -> String {
     let place = &result.place;
     if result.needs_login {
-        return format!("{place}: not verified or compared; run `labkeeper login` as an engineer, or use that node's admin.sock");
+        return format!(
+            "{place}: not verified or compared; run `labkeeper login` as an engineer, or use that node's admin.sock"
+        );
     }
     if !result.asked {
         return format!("{place}: unreachable, so its audit log was not verified or compared");
     }
-    let range = result.first.zip(result.last).map_or("no entries".to_owned(), |(first, last)| format!("entries {first} to {last}"));
+    let range = result
+        .first
+        .zip(result.last)
+        .map_or("no entries".to_owned(), |(first, last)| {
+            format!("entries {first} to {last}")
+        });
     let hash = result.hash.as_deref().unwrap_or("none");
     match &result.error {
         None => format!("{place}: {range} verified; the newest has hash {hash}"),
@@ -209,12 +294,26 @@ mod tests {
                 detail: "a \"quote\", a comma\nand a line".into(),
                 before: "4".into(),
                 command_id: CommandId([7; 16]).to_string(),
-                refused: if number == 2 { "LAB3005".into() } else { String::new() },
-                proof: if number == 3 { "password".into() } else { String::new() },
-                from: if number >= 3 { "10.0.0.7".into() } else { String::new() },
+                refused: if number == 2 {
+                    "LAB3005".into()
+                } else {
+                    String::new()
+                },
+                proof: if number == 3 {
+                    "password".into()
+                } else {
+                    String::new()
+                },
+                from: if number >= 3 {
+                    "10.0.0.7".into()
+                } else {
+                    String::new()
+                },
                 ..v1::AuditEntry::default()
             };
-            let entry = AuditRow::new(&before, wire.clone()).entry().expect("an entry");
+            let entry = AuditRow::new(&before, wire.clone())
+                .entry()
+                .expect("an entry");
             let hash = chain::hash_of(&before, &entry);
             wire.hash = hash.to_vec();
             rows.push(AuditRow::new(&before, wire));
@@ -237,7 +336,12 @@ mod tests {
     fn credential_is_hashed_and_its_column_is_omitted_if_unused() {
         for write in [row::to_jsonl, row::to_csv] {
             assert!(!write(&rows(2)).expect("a text").contains("proof"));
-            let forged = row::parse(&write(&rows(4)).expect("a text").replace("password", "local")).expect("rows");
+            let forged = row::parse(
+                &write(&rows(4))
+                    .expect("a text")
+                    .replace("password", "local"),
+            )
+            .expect("rows");
             assert!(error_of(&forged).is_some_and(|error| error.starts_with("entry 3 ")));
         }
     }
@@ -265,10 +369,18 @@ mod tests {
             from: "+1".into(),
             ..v1::AuditEntry::default()
         };
-        let hash = chain::hash_of(&chain::GENESIS, &AuditRow::new(&[], wire.clone()).entry().expect("an entry")).to_vec();
+        let hash = chain::hash_of(
+            &chain::GENESIS,
+            &AuditRow::new(&[], wire.clone()).entry().expect("an entry"),
+        )
+        .to_vec();
         let rows = [AuditRow::new(&[], v1::AuditEntry { hash, ..wire })];
         let text = row::to_csv(&rows).expect("a text");
-        assert!(text.contains(",'=1+1,,'@cell,'-5 -> -6.5 A,-5,-6.5,''quoted,") && text.ends_with(",'+1\n"), "{text}");
+        assert!(
+            text.contains(",'=1+1,,'@cell,'-5 -> -6.5 A,-5,-6.5,''quoted,")
+                && text.ends_with(",'+1\n"),
+            "{text}"
+        );
         for export in [text.clone(), text.replace(",'", ",")] {
             assert_eq!(row::parse(&export).expect("rows"), rows);
         }
@@ -284,45 +396,92 @@ mod tests {
             error_of(&row::parse(&lines.join("\n")).expect("rows")).expect("a verification error")
         };
         let changed = edited(&|lines| lines[1] = lines[1].replace("\"ann\"", "\"bob\""));
-        assert!(changed.starts_with("entry 2 does not match its hash"), "{changed}");
-        assert_eq!(edited(&|lines| drop(lines.remove(2))), "entry 3 is missing: found entry 4 instead");
-        assert_eq!(edited(&|lines| lines.swap(1, 2)), "entry 2 is missing: found entry 3 instead");
+        assert!(
+            changed.starts_with("entry 2 does not match its hash"),
+            "{changed}"
+        );
+        assert_eq!(
+            edited(&|lines| drop(lines.remove(2))),
+            "entry 3 is missing: found entry 4 instead"
+        );
+        assert_eq!(
+            edited(&|lines| lines.swap(1, 2)),
+            "entry 2 is missing: found entry 3 instead"
+        );
         let forged = edited(&|lines| {
             let before = lines[0].clone();
             lines[0] = before.replace("\"4\"", "\"9\"");
         });
-        assert!(forged.starts_with("entry 1 does not match its hash"), "{forged}");
+        assert!(
+            forged.starts_with("entry 1 does not match its hash"),
+            "{forged}"
+        );
     }
 
     #[test]
     fn recomputed_chain_is_detected_by_comparing_nodes() {
         let mut seen = BTreeMap::new();
         assert_eq!(first_difference(&mut seen, "lab-a", &rows(3)), None);
-        assert_eq!(first_difference(&mut seen, "lab-b", &rows(4)), None, "a node that is ahead has not diverged");
+        assert_eq!(
+            first_difference(&mut seen, "lab-b", &rows(4)),
+            None,
+            "a node that is ahead has not diverged"
+        );
         let mut forged = rows(3);
         forged[1].hash = forged[0].hash.clone();
-        assert_eq!(first_difference(&mut seen, "lab-c", &forged), Some("entry 2 differs from the one on lab-a".into()));
+        assert_eq!(
+            first_difference(&mut seen, "lab-c", &forged),
+            Some("entry 2 differs from the one on lab-a".into())
+        );
     }
 
     #[test]
     fn unreachable_nodes_are_named_and_verifying_none_is_an_error() {
-        let node = |name: &str, asked| VerifyResult { asked, ..verify_chain(name.into(), &[]).expect("a result") };
-        assert_eq!(incomplete_warning(&[node("a", true), node("b", true)]), Ok(None));
-        let warning = incomplete_warning(&[node("a", true), node("b", false), node("c", false)]).expect("no error");
-        assert_eq!(warning.as_deref(), Some("warning: only 1 of 3 nodes responded; not verified or compared: b, c"));
-        let error = incomplete_warning(&[node("a", false)]).expect_err("an error").to_string();
-        assert!(error.starts_with("LAB4009 node_unreachable: no audit log was verified; unreachable: a"), "{error}");
+        let node = |name: &str, asked| VerifyResult {
+            asked,
+            ..verify_chain(name.into(), &[]).expect("a result")
+        };
+        assert_eq!(
+            incomplete_warning(&[node("a", true), node("b", true)]),
+            Ok(None)
+        );
+        let warning = incomplete_warning(&[node("a", true), node("b", false), node("c", false)])
+            .expect("no error");
+        assert_eq!(
+            warning.as_deref(),
+            Some("warning: only 1 of 3 nodes responded; not verified or compared: b, c")
+        );
+        let error = incomplete_warning(&[node("a", false)])
+            .expect_err("an error")
+            .to_string();
+        assert!(
+            error
+                .starts_with("LAB4009 node_unreachable: no audit log was verified; unreachable: a"),
+            "{error}"
+        );
     }
 
     #[test]
     fn entry_keys_are_stable() {
-        let keys = row::to_csv(&rows(1)).expect("a text").lines().next().expect("a header").to_owned();
-        assert_eq!(keys, "number,log_index,time,by,action,target,detail,before,after,reason,command_id,refused,hash_before,hash");
+        let keys = row::to_csv(&rows(1))
+            .expect("a text")
+            .lines()
+            .next()
+            .expect("a header")
+            .to_owned();
+        assert_eq!(
+            keys,
+            "number,log_index,time,by,action,target,detail,before,after,reason,command_id,refused,hash_before,hash"
+        );
     }
 
     #[test]
     fn invalid_export_is_rejected_with_its_line_number() {
-        assert!(row::parse("{\"number\":1}\n").expect_err("an error").starts_with("line 1: missing field"));
+        assert!(
+            row::parse("{\"number\":1}\n")
+                .expect_err("an error")
+                .starts_with("line 1: missing field")
+        );
         assert!(row::parse("a,b\n1,2\n").is_err());
         assert_eq!(row::parse(""), Ok(vec![]));
     }

@@ -1,10 +1,11 @@
-//! `labkeeper cluster recover`: creates a single-node site from the log of a surviving node, after the quorum is permanently lost.
+//! `labkeeper cluster recover`: creates a single-node site from the log of a surviving node, after
+//! the quorum is permanently lost.
 //!
-//! It also recovers a single-node site whose node has lost its keys or the end of its log. It can also recover a node that another site has
-//! stopped.
+//! It also recovers a single-node site whose node has lost its keys or the end of its log. It can
+//! also recover a node that another site has stopped.
 //!
-//! Every other node must be accounted for. Either it is named as lost and does not respond, or it responds and its log is not newer than
-//! this node's.
+//! Every other node must be accounted for. Either it is named as lost and does not respond, or it
+//! responds and its log is not newer than this node's.
 
 use super::{check_nodes_are_down, keys, refuse_rehearsal, write_recovered_site};
 use crate::client::{Client, ClientArgs, Retry};
@@ -28,7 +29,8 @@ pub(crate) struct RecoverArgs {
     /// Only show where this node's log ends; the node may be running
     #[arg(long, conflicts_with = "lost")]
     look: bool,
-    /// Nodes that are permanently lost. Switch them off or wipe them first. Not needed for a single-node site
+    /// Nodes that are permanently lost. Switch them off or wipe them first. Not needed for a
+    /// single-node site
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     lost: Vec<String>,
     #[command(flatten)]
@@ -42,17 +44,25 @@ pub(crate) struct RecoverArgs {
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if this node is running, a lost node responds, a survivor is unreachable or has a newer log, or the survivors are a majority.
+/// Fails if this node is running, a lost node responds, a survivor is unreachable or has a newer
+/// log, or the survivors are a majority.
 pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), CliError> {
     let config = args.node.load()?;
     let data = match (program.open)(&config) {
         Err(error) if args.look && error.code == ErrorCode::DataDirInUse => {
-            return print_log_end(&config, fetch_log_end(&crate::client::local_node::endpoint(&config), &args.client).await?, &args.client);
+            return print_log_end(
+                &config,
+                fetch_log_end(&crate::client::local_node::endpoint(&config), &args.client).await?,
+                &args.client,
+            );
         }
         opened => opened?,
     };
     let Some((own_id, _)) = data.identity() else {
-        return Err(CliError::failed(ErrorCode::NotInitialised, format!("{} belongs to no cluster", config.name)));
+        return Err(CliError::failed(
+            ErrorCode::NotInitialised,
+            format!("{} belongs to no cluster", config.name),
+        ));
     };
     note(format!("reading the log in {}", config.data_dir.display()));
     let log = data.replay().await?;
@@ -62,16 +72,32 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
     refuse_rehearsal(&*data, &config)?;
     let lost = lost_nodes(&log, own_id, &args.lost)?;
     let successor = data.successor_address();
-    // Skip this check in two cases. A node that another site has stopped cannot start again, and the only node of a site has no peers to
-    // repair it.
+    // Skip this check in two cases. A node that another site has stopped cannot start again, and
+    // the only node of a site has no peers to repair it.
     if successor.is_none() && log.machine.nodes().len() > 1 {
         check_majority_is_lost(&log, &lost)?;
     }
-    check_nodes_are_down(lost.values().map(|node| node.grpc.as_str()).chain(successor.as_deref()).collect(), &args.client).await?;
-    for (_, survivor) in log.machine.nodes().iter().filter(|(id, _)| **id != own_id && !lost.contains_key(id)) {
+    check_nodes_are_down(
+        lost.values()
+            .map(|node| node.grpc.as_str())
+            .chain(successor.as_deref())
+            .collect(),
+        &args.client,
+    )
+    .await?;
+    for (_, survivor) in log
+        .machine
+        .nodes()
+        .iter()
+        .filter(|(id, _)| **id != own_id && !lost.contains_key(id))
+    {
         check_log_is_not_newer(survivor, log.end, &args.client).await?;
     }
-    note(format!("{} will continue as the only node, from {}", config.name, describe_log_end(log.end)));
+    note(format!(
+        "{} will continue as the only node, from {}",
+        config.name,
+        describe_log_end(log.end)
+    ));
     if !lost.is_empty() {
         note(format!(
             "{}: switch them off or wipe them first; if they are only disconnected, they could still control devices",
@@ -80,50 +106,102 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
     }
     let keys = keys::local_keys(&config)?;
     if keys.is_none() && log.machine.keys().is_secured() {
-        note("warning: the keys are missing, so a new CA is created: give clients the new ca.crt, and set each secret again");
+        note(
+            "warning: the keys are missing, so a new CA is created: give clients the new ca.crt, and set each secret again",
+        );
     }
     let is_stale = clock::now().saturating_since(log.machine.time()) > STALE_AFTER;
     let source = if log.lost_entries > 0 {
-        note(format!("warning: the last {} log entries are lost, so setpoints are held and all users must log in again", log.lost_entries));
-        note("warning: passwords, grants and tokens revert to that point: repeat any later revocations");
+        note(format!(
+            "warning: the last {} log entries are lost, so setpoints are held and all users must log in again",
+            log.lost_entries
+        ));
+        note(
+            "warning: passwords, grants and tokens revert to that point: repeat any later revocations",
+        );
         RecoverySource::Backup
     } else {
-        note(if is_stale { "that is more than an hour ago, so setpoints are held" } else { "setpoints follow their `takeover` policy" });
+        note(if is_stale {
+            "that is more than an hour ago, so setpoints are held"
+        } else {
+            "setpoints follow their `takeover` policy"
+        });
         RecoverySource::Log
     };
     args.consent.require()?;
     let site_id = uuid::Uuid::new_v4().into_bytes();
-    write_recovered_site(data, log.machine, site_id, (source, FeatureLevel::NEWEST), keys, false, &args.client).await
+    write_recovered_site(
+        data,
+        log.machine,
+        site_id,
+        (source, FeatureLevel::NEWEST),
+        keys,
+        false,
+        &args.client,
+    )
+    .await
 }
 
 /// Resolves the names in `--lost` to nodes.
-fn lost_nodes<'a>(log: &'a ReplayedLog, own_id: NodeId, names: &[String]) -> Result<BTreeMap<NodeId, &'a NodeInfo>, CliError> {
+fn lost_nodes<'a>(
+    log: &'a ReplayedLog,
+    own_id: NodeId,
+    names: &[String],
+) -> Result<BTreeMap<NodeId, &'a NodeInfo>, CliError> {
     let node = |name: &String| {
-        log.machine.node_by_name(name.trim()).filter(|(id, _)| *id != own_id).ok_or_else(|| {
-            let others: Vec<_> = log.machine.nodes().iter().filter(|(id, _)| **id != own_id).map(|(_, node)| node.name.as_str()).collect();
-            CliError::usage(
-                ErrorCode::UnknownNode,
-                format!("{name:?} is not one of the site's other nodes"),
-                &format!("the other nodes are {}", others.join(", ")),
-            )
-        })
+        log.machine
+            .node_by_name(name.trim())
+            .filter(|(id, _)| *id != own_id)
+            .ok_or_else(|| {
+                let others: Vec<_> = log
+                    .machine
+                    .nodes()
+                    .iter()
+                    .filter(|(id, _)| **id != own_id)
+                    .map(|(_, node)| node.name.as_str())
+                    .collect();
+                CliError::usage(
+                    ErrorCode::UnknownNode,
+                    format!("{name:?} is not one of the site's other nodes"),
+                    &format!("the other nodes are {}", others.join(", ")),
+                )
+            })
     };
     if names.is_empty() && log.machine.nodes().len() > 1 {
-        return Err(CliError::usage(ErrorCode::BadRequest, "the site has other nodes", "list the lost ones with --lost"));
+        return Err(CliError::usage(
+            ErrorCode::BadRequest,
+            "the site has other nodes",
+            "list the lost ones with --lost",
+        ));
     }
     names.iter().map(node).collect()
 }
 
-fn check_majority_is_lost(log: &ReplayedLog, lost: &BTreeMap<NodeId, &NodeInfo>) -> Result<(), CliError> {
+fn check_majority_is_lost(
+    log: &ReplayedLog,
+    lost: &BTreeMap<NodeId, &NodeInfo>,
+) -> Result<(), CliError> {
     let survives = |id: &&NodeId| log.machine.nodes().contains_key(id) && !lost.contains_key(id);
-    if log.voter_sets.iter().all(|voters: &BTreeSet<NodeId>| 2 * voters.iter().filter(survives).count() > voters.len()) {
+    if log
+        .voter_sets
+        .iter()
+        .all(|voters: &BTreeSet<NodeId>| 2 * voters.iter().filter(survives).count() > voters.len())
+    {
         let remedy = "start them and use `labkeeper cluster replace` or `leave`, or list all lost nodes with --lost";
-        return Err(CliError::failed_with(ErrorCode::RecoveryRefused, "the surviving nodes are a majority", remedy));
+        return Err(CliError::failed_with(
+            ErrorCode::RecoveryRefused,
+            "the surviving nodes are a majority",
+            remedy,
+        ));
     }
     Ok(())
 }
 
-async fn check_log_is_not_newer(survivor: &NodeInfo, own_end: v1::GetLogEndResponse, args: &ClientArgs) -> Result<(), CliError> {
+async fn check_log_is_not_newer(
+    survivor: &NodeInfo,
+    own_end: v1::GetLogEndResponse,
+    args: &ClientArgs,
+) -> Result<(), CliError> {
     let name = &survivor.name;
     let end = fetch_log_end(&survivor.grpc, args).await.map_err(|error| {
         let message = format!("{name} is not listed as lost, and did not report where its log ends ({error})");
@@ -138,22 +216,41 @@ async fn check_log_is_not_newer(survivor: &NodeInfo, own_end: v1::GetLogEndRespo
     }
     Err(CliError::failed(
         ErrorCode::RecoveryRefused,
-        format!("{name} has a newer log: {}; this node has {}", describe_log_end(end), describe_log_end(own_end)),
+        format!(
+            "{name} has a newer log: {}; this node has {}",
+            describe_log_end(end),
+            describe_log_end(own_end)
+        ),
     ))
 }
 
-async fn fetch_log_end(endpoint: &str, args: &ClientArgs) -> Result<v1::GetLogEndResponse, CliError> {
+async fn fetch_log_end(
+    endpoint: &str,
+    args: &ClientArgs,
+) -> Result<v1::GetLogEndResponse, CliError> {
     let client = Client::with_endpoints(vec![endpoint.to_owned()], args.timeout)?;
-    let end =
-        client.call(Retry::Idempotent, async |channel, _| RecoveryServiceClient::new(channel).get_log_end(v1::GetLogEndRequest {}).await);
+    let end = client.call(Retry::Idempotent, async |channel, _| {
+        RecoveryServiceClient::new(channel)
+            .get_log_end(v1::GetLogEndRequest {})
+            .await
+    });
     Ok(end.await?.into_inner())
 }
 
 fn describe_log_end(end: v1::GetLogEndResponse) -> String {
-    format!("term {}, entry {}, {}", end.term, end.index, value::time(Timestamp::from_millis(end.time_unix_ms)))
+    format!(
+        "term {}, entry {}, {}",
+        end.term,
+        end.index,
+        value::time(Timestamp::from_millis(end.time_unix_ms))
+    )
 }
 
-fn print_log_end(config: &NodeConfig, end: v1::GetLogEndResponse, args: &ClientArgs) -> Result<(), CliError> {
+fn print_log_end(
+    config: &NodeConfig,
+    end: v1::GetLogEndResponse,
+    args: &ClientArgs,
+) -> Result<(), CliError> {
     let output = Output { json: args.json };
     if output.json {
         let time = value::time(Timestamp::from_millis(end.time_unix_ms));

@@ -25,10 +25,12 @@ pub(crate) struct RestoreArgs {
     /// Keep the backup's feature level, so that the older version can run again
     #[arg(long)]
     keep_level: bool,
-    /// Keep the site's CA and secrets, using the keys in the backup or else those in the data directory
+    /// Keep the site's CA and secrets, using the keys in the backup or else those in the data
+    /// directory
     #[arg(long)]
     keys: bool,
-    /// Only test the backup: the node never contacts a device or another host, and the real site may keep running
+    /// Only test the backup: the node never contacts a device or another host, and the real site
+    /// may keep running
     #[arg(long, conflicts_with = "keep_level")]
     rehearsal: bool,
     #[command(flatten)]
@@ -42,7 +44,8 @@ pub(crate) struct RestoreArgs {
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if the backup is invalid, the node is running or already has data, or a node of the site responds.
+/// Fails if the backup is invalid, the node is running or already has data, or a node of the site
+/// responds.
 pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), CliError> {
     let config = args.node.load()?;
     let backup = backup::read(&args.file, program)?;
@@ -51,44 +54,90 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
         refuse_rehearsal(&*data, &config)?;
     }
     if let Some((_, site)) = data.identity().filter(|_| !args.set_aside) {
-        return Err(CliError::failed(ErrorCode::DataDirNotEmpty, format!("{} belongs to site {site}", config.data_dir.display())));
+        return Err(CliError::failed(
+            ErrorCode::DataDirNotEmpty,
+            format!("{} belongs to site {site}", config.data_dir.display()),
+        ));
     }
     let state = &backup.1;
-    let level = if args.keep_level { state.feature_level() } else { FeatureLevel::NEWEST };
+    let level = if args.keep_level {
+        state.feature_level()
+    } else {
+        FeatureLevel::NEWEST
+    };
     if args.rehearsal {
-        note(format!("{} will show {}", config.name, backup::describe(&backup)));
+        note(format!(
+            "{} will show {}",
+            config.name,
+            backup::describe(&backup)
+        ));
         note(format!(
             "{} is permanently marked as a rehearsal: the node controls no device and contacts no other host",
             config.data_dir.display()
         ));
     } else {
-        let addresses = state.nodes().values().map(|node| &node.grpc).chain(&config.seeds);
+        let addresses = state
+            .nodes()
+            .values()
+            .map(|node| &node.grpc)
+            .chain(&config.seeds);
         check_nodes_are_down(addresses.map(String::as_str).collect(), &args.client).await?;
-        note(format!("{} will continue as the only node, from {}", config.name, backup::describe(&backup)));
-        note("changes since the backup are lost; setpoints are held; the old site's other nodes stop when they contact this one");
+        note(format!(
+            "{} will continue as the only node, from {}",
+            config.name,
+            backup::describe(&backup)
+        ));
+        note(
+            "changes since the backup are lost; setpoints are held; the old site's other nodes stop when they contact this one",
+        );
         note("to test a backup without replacing the site, use --rehearsal");
     }
     if level < FeatureLevel::Two {
-        note("warning: at feature level 1 the other nodes do not stop, and safe values and heartbeats are written before any confirmation");
+        note(
+            "warning: at feature level 1 the other nodes do not stop, and safe values and heartbeats are written before any confirmation",
+        );
     }
     if !state.access().users.is_empty() {
-        note("warning: passwords, grants and tokens revert to that point: repeat any later revocations");
+        note(
+            "warning: passwords, grants and tokens revert to that point: repeat any later revocations",
+        );
     }
     if state.keys().is_secured() && !args.keys && args.rehearsal {
         note("without --keys a new CA is created: use admin.sock, or give clients the new ca.crt");
     } else if state.keys().is_secured() && !args.keys {
-        note("warning: without --keys a new CA is created. Give it to the clients, and wipe the other nodes, which do not trust it");
+        note(
+            "warning: without --keys a new CA is created. Give it to the clients, and wipe the other nodes, which do not trust it",
+        );
         warn_about_lost_secrets(state);
     }
-    let keys = args.keys.then(|| keys::keys_for_restore(&config, &backup)).transpose()?;
-    if state.keys().is_secured() && keys.as_ref().is_some_and(|keys| keys::are_of_another_site(keys, state)) {
-        note(format!("warning: the keys in {} are not those of the backup, so its CA and secrets are not kept", config.data_dir.display()));
+    let keys = args
+        .keys
+        .then(|| keys::keys_for_restore(&config, &backup))
+        .transpose()?;
+    if state.keys().is_secured()
+        && keys
+            .as_ref()
+            .is_some_and(|keys| keys::are_of_another_site(keys, state))
+    {
+        note(format!(
+            "warning: the keys in {} are not those of the backup, so its CA and secrets are not kept",
+            config.data_dir.display()
+        ));
         warn_about_lost_secrets(state);
     }
     args.consent.require()?;
     let site_id = uuid::Uuid::new_v4().into_bytes();
     audit::archive::restore(&args.file, state, &config.data_dir, site_id);
-    write_recovered_site(data, backup.1, site_id, (RecoverySource::Backup, level), keys, args.rehearsal, &args.client).await
+    write_recovered_site(
+        data,
+        backup.1,
+        site_id,
+        (RecoverySource::Backup, level),
+        keys,
+        args.rehearsal,
+        &args.client,
+    )
+    .await
 }
 
 /// Lists the secrets that the new keys cannot decrypt, each with the command that replaces it.
@@ -97,12 +146,24 @@ fn warn_about_lost_secrets(state: &Machine) {
         let is_configured = state.site().secrets().any(|name| name == secret);
         let has_prefix = |prefix: &str| !is_configured && secret.as_str().starts_with(prefix);
         if has_prefix(PAIRING_PREFIX) {
-            note(format!("warning: pair the driver host of the secret {secret} again: labkeeper driver invite HOST:PORT"));
+            note(format!(
+                "warning: pair the driver host of the secret {secret} again: labkeeper driver invite HOST:PORT"
+            ));
         } else if !has_prefix(PAIRING_CODE_PREFIX) {
-            note(format!("warning: set this secret again: labkeeper secret set {secret}"));
+            note(format!(
+                "warning: set this secret again: labkeeper secret set {secret}"
+            ));
         }
     }
-    if let Some(provider) = state.access().oidc_provider.as_ref().filter(|provider| !provider.encrypted_secret.is_empty()) {
-        note(format!("warning: no user of {} can log in until you set its client secret again: labkeeper oidc set", provider.issuer));
+    if let Some(provider) = state
+        .access()
+        .oidc_provider
+        .as_ref()
+        .filter(|provider| !provider.encrypted_secret.is_empty())
+    {
+        note(format!(
+            "warning: no user of {} can log in until you set its client secret again: labkeeper oidc set",
+            provider.issuer
+        ));
     }
 }

@@ -2,7 +2,8 @@
 
 use labkeeper_proto::v1;
 
-/// Returns the stable keyword of an enum value: its protobuf name without the enum's prefix, in lower case.
+/// Returns the stable keyword of an enum value: its protobuf name without the enum's prefix, in
+/// lower case.
 fn keyword(name: &str, prefix: &str) -> String {
     name.strip_prefix(prefix).unwrap_or(name).to_lowercase()
 }
@@ -19,11 +20,13 @@ pub(super) fn role(number: i32) -> &'static str {
     }
 }
 
-/// Returns the stable keyword for the reason why a segment was assigned to its owner. Returns `None` if the reason is unspecified or
-/// unknown to this version.
+/// Returns the stable keyword for the reason why a segment was assigned to its owner. Returns
+/// `None` if the reason is unspecified or unknown to this version.
 #[must_use]
 pub(super) fn cause(number: i32) -> Option<String> {
-    let cause = v1::GrantCause::try_from(number).ok().filter(|cause| *cause != v1::GrantCause::Unspecified)?;
+    let cause = v1::GrantCause::try_from(number)
+        .ok()
+        .filter(|cause| *cause != v1::GrantCause::Unspecified)?;
     Some(keyword(cause.as_str_name(), "GRANT_CAUSE_"))
 }
 
@@ -49,13 +52,23 @@ pub(super) fn describe_cause(number: i32) -> &'static str {
 /// Returns the stable keyword for the outcome of a new owner's reconciliation of a setpoint.
 #[must_use]
 pub(crate) fn outcome(number: i32) -> String {
-    keyword(v1::ReconcileOutcome::try_from(number).unwrap_or_default().as_str_name(), "RECONCILE_OUTCOME_")
+    keyword(
+        v1::ReconcileOutcome::try_from(number)
+            .unwrap_or_default()
+            .as_str_name(),
+        "RECONCILE_OUTCOME_",
+    )
 }
 
 /// Returns the stable keyword for the reason of a write hold.
 #[must_use]
 pub(crate) fn hold_reason(number: i32) -> String {
-    keyword(v1::TagHoldReason::try_from(number).unwrap_or_default().as_str_name(), "TAG_HOLD_REASON_")
+    keyword(
+        v1::TagHoldReason::try_from(number)
+            .unwrap_or_default()
+            .as_str_name(),
+        "TAG_HOLD_REASON_",
+    )
 }
 
 /// Describes the reason of a write hold.
@@ -78,7 +91,9 @@ mod tests {
 
     #[test]
     fn enum_keywords_are_stable() {
-        let causes: Vec<_> = (0..=12).map(|number| cause(number).unwrap_or_default()).collect();
+        let causes: Vec<_> = (0..=12)
+            .map(|number| cause(number).unwrap_or_default())
+            .collect();
         let expected = [
             "",
             "first",
@@ -96,7 +111,20 @@ mod tests {
         ];
         assert_eq!(causes, expected);
         let outcomes: Vec<_> = (1..=6).map(outcome).collect();
-        assert_eq!(outcomes, ["matches", "adopted", "reasserted", "driven_safe", "held", "unreadable"]);
-        assert_eq!([hold_reason(1), hold_reason(2), outcome(99)], ["policy", "dangerous", "unspecified"]);
+        assert_eq!(
+            outcomes,
+            [
+                "matches",
+                "adopted",
+                "reasserted",
+                "driven_safe",
+                "held",
+                "unreadable"
+            ]
+        );
+        assert_eq!(
+            [hold_reason(1), hold_reason(2), outcome(99)],
+            ["policy", "dangerous", "unspecified"]
+        );
     }
 }

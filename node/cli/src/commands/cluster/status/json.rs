@@ -1,4 +1,5 @@
-//! The cluster status as JSON. Its keys are stable: they may be added, but never removed or renamed.
+//! The cluster status as JSON. Its keys are stable: they may be added, but never removed or
+//! renamed.
 
 use super::enum_text;
 use super::keys::KeysJson;
@@ -171,7 +172,11 @@ impl TryFrom<v1::GetClusterStatusResponse> for StatusJson {
             leader: non_empty(status.leader),
             term: status.term,
             nodes: status.nodes.into_iter().map(Into::into).collect(),
-            segments: status.segments.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+            segments: status
+                .segments
+                .into_iter()
+                .map(TryInto::try_into)
+                .collect::<Result<_, _>>()?,
             takeovers: status.takeovers.into_iter().map(Into::into).collect(),
             initialised: status.initialised,
             answered_by: status.answered_by,
@@ -245,8 +250,16 @@ impl TryFrom<v1::SegmentStatus> for SegmentJson {
             since: (segment.since_unix_ms != 0).then(|| format_time(segment.since_unix_ms)),
             cause: enum_text::cause(segment.cause),
             fencing: segment.rungs,
-            held: segment.held.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
-            drifting: segment.drifting.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+            held: segment
+                .held
+                .into_iter()
+                .map(TryInto::try_into)
+                .collect::<Result<_, _>>()?,
+            drifting: segment
+                .drifting
+                .into_iter()
+                .map(TryInto::try_into)
+                .collect::<Result<_, _>>()?,
             quarantined: segment.quarantined.into_iter().map(Into::into).collect(),
             no_failover: non_empty(segment.no_failover),
             why: segment.placement.map(Into::into),
@@ -257,7 +270,10 @@ impl TryFrom<v1::SegmentStatus> for SegmentJson {
 impl TryFrom<v1::HeldTag> for HeldJson {
     type Error = CliError;
     fn try_from(held: v1::HeldTag) -> Result<Self, CliError> {
-        Ok(Self { tag: held.tag, hold: Hold::try_from(held.hold.unwrap_or_default())?.json() })
+        Ok(Self {
+            tag: held.tag,
+            hold: Hold::try_from(held.hold.unwrap_or_default())?.json(),
+        })
     }
 }
 
@@ -266,19 +282,35 @@ impl TryFrom<v1::DriftingTag> for DriftingJson {
     fn try_from(drifting: v1::DriftingTag) -> Result<Self, CliError> {
         let desired = value_opt(drifting.desired).map_err(|error| bad_response(&error))?;
         let drift = Drift::try_from(drifting.drift.unwrap_or_default())?.json();
-        Ok(Self { tag: drifting.tag, desired: value::to_json(desired.as_ref()), drift })
+        Ok(Self {
+            tag: drifting.tag,
+            desired: value::to_json(desired.as_ref()),
+            drift,
+        })
     }
 }
 
 impl From<v1::QuarantinedDevice> for QuarantinedJson {
     fn from(device: v1::QuarantinedDevice) -> Self {
-        Self { device: device.device, reason: device.reason, since: format_time(device.since_unix_ms) }
+        Self {
+            device: device.device,
+            reason: device.reason,
+            since: format_time(device.since_unix_ms),
+        }
     }
 }
 
 impl From<v1::PlacementStatus> for PlacementJson {
     fn from(placement: v1::PlacementStatus) -> Self {
-        let candidate = |v1::CandidateStatus { node, eligible, why }| CandidateJson { node, eligible, why };
+        let candidate = |v1::CandidateStatus {
+                             node,
+                             eligible,
+                             why,
+                         }| CandidateJson {
+            node,
+            eligible,
+            why,
+        };
         Self {
             choice: non_empty(placement.choice),
             in_words: placement.in_words,
@@ -315,7 +347,8 @@ mod tests {
 
     #[test]
     fn status_json_keys_are_stable() {
-        let json = serde_json::to_string(&StatusJson::try_from(status()).expect("a status")).expect("JSON");
+        let json = serde_json::to_string(&StatusJson::try_from(status()).expect("a status"))
+            .expect("JSON");
         let session = |alive: bool| {
             format!(
                 r#""session":{{"id":3,"alive":{alive},"since":"2026-03-01T11:59:00Z","renewed":"2026-03-01T11:59:59.8Z","renew_ms":300,"lease_ms":1500,"guard_ms":400,"drift_ppm":10000}}"#
@@ -350,9 +383,17 @@ mod tests {
 
     #[test]
     fn absent_values_are_null_and_placement_is_optional() {
-        let segments = vec![v1::SegmentStatus { name: "cryo".into(), ..v1::SegmentStatus::default() }];
-        let lost = v1::GetClusterStatusResponse { leader: String::new(), segments, ..status() };
-        let json = serde_json::to_value(StatusJson::try_from(lost).expect("a status")).expect("JSON");
+        let segments = vec![v1::SegmentStatus {
+            name: "cryo".into(),
+            ..v1::SegmentStatus::default()
+        }];
+        let lost = v1::GetClusterStatusResponse {
+            leader: String::new(),
+            segments,
+            ..status()
+        };
+        let json =
+            serde_json::to_value(StatusJson::try_from(lost).expect("a status")).expect("JSON");
         assert_eq!(json["leader"], serde_json::Value::Null);
         let segment = &json["segments"][0];
         for key in ["owner", "lease_remaining_ms", "successor", "since", "cause"] {

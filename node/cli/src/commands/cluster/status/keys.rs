@@ -16,8 +16,20 @@ pub(crate) struct KeysJson {
 
 impl From<&v1::KeyStatus> for KeysJson {
     fn from(keys: &v1::KeyStatus) -> Self {
-        let v1::KeyStatus { stage, waits_for, authorities, nodes, own } = keys.clone();
-        Self { stage, waits_for, authorities, nodes, own }
+        let v1::KeyStatus {
+            stage,
+            waits_for,
+            authorities,
+            nodes,
+            own,
+        } = keys.clone();
+        Self {
+            stage,
+            waits_for,
+            authorities,
+            nodes,
+            own,
+        }
     }
 }
 
@@ -35,15 +47,32 @@ pub(crate) fn stage(keys: &v1::KeyStatus) -> String {
     if keys.waits_for.is_empty() {
         format!("keys: {description}")
     } else {
-        format!("keys: {description}; waiting for {}", keys.waits_for.join(", "))
+        format!(
+            "keys: {description}; waiting for {}",
+            keys.waits_for.join(", ")
+        )
     }
 }
 
-/// Returns the stage and the fingerprints. On each node, the marker "(this node)" must appear next to that node's own name.
+/// Returns the stage and the fingerprints. On each node, the marker "(this node)" must appear next
+/// to that node's own name.
 pub(crate) fn lines(keys: &v1::KeyStatus) -> Vec<String> {
-    let authorities =
-        ["site CA", "also trusted"].into_iter().zip(&keys.authorities).map(|(label, fingerprint)| row([label, fingerprint, ""]));
-    let nodes =
-        keys.nodes.iter().map(|(name, fingerprint)| row([name, fingerprint, if *fingerprint == keys.own { "(this node)" } else { "" }]));
-    std::iter::once(stage(keys)).chain(columns(&authorities.chain(nodes).collect::<Vec<_>>())).collect()
+    let authorities = ["site CA", "also trusted"]
+        .into_iter()
+        .zip(&keys.authorities)
+        .map(|(label, fingerprint)| row([label, fingerprint, ""]));
+    let nodes = keys.nodes.iter().map(|(name, fingerprint)| {
+        row([
+            name,
+            fingerprint,
+            if *fingerprint == keys.own {
+                "(this node)"
+            } else {
+                ""
+            },
+        ])
+    });
+    std::iter::once(stage(keys))
+        .chain(columns(&authorities.chain(nodes).collect::<Vec<_>>()))
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! `labkeeper cluster status`: one node's view of the cluster, as JSON with stable keys or as tables.
+//! `labkeeper cluster status`: one node's view of the cluster, as JSON with stable keys or as
+//! tables.
 
 pub(crate) mod enum_text;
 mod json;
@@ -33,8 +34,14 @@ pub(crate) struct StatusArgs {
 /// Fails if no node responds, or if this version cannot interpret the response.
 pub(crate) async fn run(args: &StatusArgs) -> Result<(), CliError> {
     let status = request_status(&Client::new(&args.client)?, args.why).await?;
-    let output = Output { json: args.client.json };
-    if output.json { output.json(&StatusJson::try_from(status)?, JsonLayout::Document) } else { output.text(&text(&status)) }
+    let output = Output {
+        json: args.client.json,
+    };
+    if output.json {
+        output.json(&StatusJson::try_from(status)?, JsonLayout::Document)
+    } else {
+        output.text(&text(&status))
+    }
 }
 
 /// Fetches the cluster status, without the placement reasons.
@@ -48,16 +55,31 @@ pub(crate) async fn fetch(client: &Client) -> Result<v1::GetClusterStatusRespons
 /// Describes the lost quorum, if the responding node knows no leader.
 pub(crate) fn lost_quorum(status: &v1::GetClusterStatusResponse) -> Option<String> {
     (status.initialised && !status.removed && status.leader.is_empty()).then(|| {
-        let reachable = status.nodes.iter().filter(|node| node.role() != v1::NodeRole::Unreachable).count();
-        format!("{} has no quorum and no leader ({reachable} of {} nodes respond)", status.answered_by, status.nodes.len())
+        let reachable = status
+            .nodes
+            .iter()
+            .filter(|node| node.role() != v1::NodeRole::Unreachable)
+            .count();
+        format!(
+            "{} has no quorum and no leader ({reachable} of {} nodes respond)",
+            status.answered_by,
+            status.nodes.len()
+        )
     })
 }
 
-async fn request_status(client: &Client, why: bool) -> Result<v1::GetClusterStatusResponse, Failure> {
+async fn request_status(
+    client: &Client,
+    why: bool,
+) -> Result<v1::GetClusterStatusResponse, Failure> {
     client
         .call(Retry::Idempotent, async |channel, _| {
-            let mut service = ClusterServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-            service.get_cluster_status(v1::GetClusterStatusRequest { why }).await.map(Response::into_inner)
+            let mut service =
+                ClusterServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service
+                .get_cluster_status(v1::GetClusterStatusRequest { why })
+                .await
+                .map(Response::into_inner)
         })
         .await
 }
@@ -94,7 +116,11 @@ pub(crate) mod sample {
                 drift_ppm: 10_000,
             }),
             draining: id == 1,
-            level: if role == v1::NodeRole::Unreachable { 0 } else { 2 },
+            level: if role == v1::NodeRole::Unreachable {
+                0
+            } else {
+                2
+            },
             ..Default::default()
         }
     }
@@ -114,8 +140,16 @@ pub(crate) mod sample {
 
     fn held() -> v1::HeldTag {
         let reason = v1::TagHoldReason::Dangerous.into();
-        let hold = v1::TagHold { reason, actual: None, epoch: 2, since_unix_ms: NOON_MS - 30_000 };
-        v1::HeldTag { tag: "cryo/valve-1/open".into(), hold: Some(hold) }
+        let hold = v1::TagHold {
+            reason,
+            actual: None,
+            epoch: 2,
+            since_unix_ms: NOON_MS - 30_000,
+        };
+        v1::HeldTag {
+            tag: "cryo/valve-1/open".into(),
+            hold: Some(hold),
+        }
     }
 
     pub(crate) fn takeover() -> v1::TakeoverStatus {
@@ -138,7 +172,11 @@ pub(crate) mod sample {
     }
 
     fn segment() -> v1::SegmentStatus {
-        let candidate = |node: &str, eligible, why: &str| v1::CandidateStatus { node: node.into(), eligible, why: why.into() };
+        let candidate = |node: &str, eligible, why: &str| v1::CandidateStatus {
+            node: node.into(),
+            eligible,
+            why: why.into(),
+        };
         v1::SegmentStatus {
             name: "cryo".into(),
             owner: "lab-a".into(),
@@ -160,7 +198,10 @@ pub(crate) mod sample {
             placement: Some(v1::PlacementStatus {
                 choice: "lab-b".into(),
                 in_words: "cryo goes from lab-a to lab-b: the owner is being drained".into(),
-                candidates: vec![candidate("lab-a", false, "is being drained"), candidate("lab-b", true, "has 0 other segments")],
+                candidates: vec![
+                    candidate("lab-a", false, "is being drained"),
+                    candidate("lab-b", true, "has 0 other segments"),
+                ],
             }),
             ..v1::SegmentStatus::default()
         }
@@ -179,7 +220,10 @@ pub(crate) mod sample {
             rehearsal: false,
             other_site: String::new(),
             term: 4,
-            nodes: vec![node("lab-a", 1, v1::NodeRole::Leader), node("lab-b", 5, v1::NodeRole::Unreachable)],
+            nodes: vec![
+                node("lab-a", 1, v1::NodeRole::Leader),
+                node("lab-b", 5, v1::NodeRole::Unreachable),
+            ],
             segments: vec![segment()],
             answered_by: "lab-a".into(),
             site_name: "Lab".into(),

@@ -1,6 +1,8 @@
-//! The cluster status as text: the nodes, the segments and their owners, items that need attention, and the latest takeovers.
+//! The cluster status as text: the nodes, the segments and their owners, items that need attention,
+//! and the latest takeovers.
 //!
-//! Empty sections are omitted, so a healthy lab shows only a table of nodes and a table of segments.
+//! Empty sections are omitted, so a healthy lab shows only a table of nodes and a table of
+//! segments.
 
 use super::enum_text;
 use crate::output::value;
@@ -31,15 +33,28 @@ fn text_at(status: &v1::GetClusterStatusResponse, now: Timestamp) -> String {
         let remedy = ErrorCode::NodeRemoved.remedy();
         return format!("{node} was removed from the site: {}\n", as_clause(remedy));
     }
-    let rehearsal =
-        status.rehearsal.then(|| "REHEARSAL: this node shows a backup, controls no device and contacts no other host".to_owned());
+    let rehearsal = status.rehearsal.then(|| {
+        "REHEARSAL: this node shows a backup, controls no device and contacts no other host"
+            .to_owned()
+    });
     let is_stalled = !crate::commands::cluster::health::own_stall(status).is_empty();
-    let outdated =
-        is_stalled.then(|| format!("! {} is stalled, so this status may be out of date: query another node", status.answered_by));
-    let header = rehearsal.into_iter().chain(outdated).chain([headline(status)]).chain(fault_tolerance(status)).collect();
+    let outdated = is_stalled.then(|| {
+        format!(
+            "! {} is stalled, so this status may be out of date: query another node",
+            status.answered_by
+        )
+    });
+    let header = rehearsal
+        .into_iter()
+        .chain(outdated)
+        .chain([headline(status)])
+        .chain(fault_tolerance(status))
+        .collect();
     let mut blocks = vec![header, columns(&nodes(status, now))];
     if status.segments.is_empty() {
-        blocks.push(vec!["no segments: configure them with `labkeeper site apply FILE`".to_owned()]);
+        blocks.push(vec![
+            "no segments: configure them with `labkeeper site apply FILE`".to_owned(),
+        ]);
     } else {
         blocks.push(columns(&segments(status, now)));
     }
@@ -49,24 +64,36 @@ fn text_at(status: &v1::GetClusterStatusResponse, now: Timestamp) -> String {
     if !status.takeovers.is_empty() {
         blocks.push(columns(&takeovers(&status.takeovers, now)));
     }
-    let blocks: Vec<String> = blocks.into_iter().filter(|lines| !lines.is_empty()).map(|lines| lines.join("\n")).collect();
+    let blocks: Vec<String> = blocks
+        .into_iter()
+        .filter(|lines| !lines.is_empty())
+        .map(|lines| lines.join("\n"))
+        .collect();
     blocks.join("\n\n") + "\n"
 }
 
 fn headline(status: &v1::GetClusterStatusResponse) -> String {
-    let leader = if status.leader.is_empty() { "no quorum and no leader".to_owned() } else { format!("leader {}", status.leader) };
+    let leader = if status.leader.is_empty() {
+        "no quorum and no leader".to_owned()
+    } else {
+        format!("leader {}", status.leader)
+    };
     let (term, reporter) = (status.term, &status.answered_by);
     let (name, version, level) = (&status.site_name, status.site_version, status.level.max(1));
-    format!("site {name:?}, version {version}, feature level {level}; {leader}, term {term}; reported by {reporter}")
+    format!(
+        "site {name:?}, version {version}, feature level {level}; {leader}, term {term}; reported by {reporter}"
+    )
 }
 
-/// Describes the voters and the number of failures that the site tolerates. Returns `None` for a version that does not report voters.
+/// Describes the voters and the number of failures that the site tolerates. Returns `None` for a
+/// version that does not report voters.
 fn fault_tolerance(status: &v1::GetClusterStatusResponse) -> Option<String> {
     let tolerance = match (status.voters.len(), status.may_lose) {
         (0, _) => return None,
         _ if status.leader.is_empty() => "too few respond for a quorum".to_owned(),
         (1, _) if !status.allowed_voters.is_empty() => {
-            "the site stops if it fails; allow three nodes with `labkeeper cluster voters set`".to_owned()
+            "the site stops if it fails; allow three nodes with `labkeeper cluster voters set`"
+                .to_owned()
         }
         (1, _) => "the site stops if it fails; three nodes would tolerate one failure".to_owned(),
         (2, _) => "the site stops if either fails; add a third node".to_owned(),
@@ -74,15 +101,31 @@ fn fault_tolerance(status: &v1::GetClusterStatusResponse) -> Option<String> {
         (_, 1) => "can tolerate one failure".to_owned(),
         (_, more) => format!("can tolerate {more} failures"),
     };
-    let without_failover: Vec<&str> =
-        status.segments.iter().filter(|segment| !segment.no_failover.is_empty()).map(|segment| segment.name.as_str()).collect();
-    let except = if without_failover.is_empty() { String::new() } else { format!("; no failover for {}", without_failover.join(", ")) };
+    let without_failover: Vec<&str> = status
+        .segments
+        .iter()
+        .filter(|segment| !segment.no_failover.is_empty())
+        .map(|segment| segment.name.as_str())
+        .collect();
+    let except = if without_failover.is_empty() {
+        String::new()
+    } else {
+        format!("; no failover for {}", without_failover.join(", "))
+    };
     let count = status.voters.len();
-    Some(format!("{count} {} ({}): {tolerance}{except}", if count == 1 { "voter" } else { "voters" }, status.voters.join(", ")))
+    Some(format!(
+        "{count} {} ({}): {tolerance}{except}",
+        if count == 1 { "voter" } else { "voters" },
+        status.voters.join(", ")
+    ))
 }
 
 fn or_dash(text: &str) -> String {
-    if text.is_empty() { "-".to_owned() } else { text.to_owned() }
+    if text.is_empty() {
+        "-".to_owned()
+    } else {
+        text.to_owned()
+    }
 }
 
 fn ago(unix_ms: i64, now: Timestamp) -> String {
@@ -90,22 +133,51 @@ fn ago(unix_ms: i64, now: Timestamp) -> String {
 }
 
 fn nodes(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<Vec<String>> {
-    let header = row(["NODE", "ID", "ROLE", "SESSION", "GRPC", "HTTP", "REACH", "SAMPLES/S", "APPLIED"]);
+    let header = row([
+        "NODE",
+        "ID",
+        "ROLE",
+        "SESSION",
+        "GRPC",
+        "HTTP",
+        "REACH",
+        "SAMPLES/S",
+        "APPLIED",
+    ]);
     let to_row = |node: &v1::NodeStatus| {
         let rate = format!("{:.0}", node.samples_per_s);
         let applied = node.applied_index.to_string();
         let role = enum_text::role(node.role);
-        let role = if node.draining { format!("{role}, draining") } else { role.to_owned() };
-        row([&node.name, &node.id.to_string(), &role, &session(node, now), &node.grpc, &node.http, &node.reach.join(","), &rate, &applied])
+        let role = if node.draining {
+            format!("{role}, draining")
+        } else {
+            role.to_owned()
+        };
+        row([
+            &node.name,
+            &node.id.to_string(),
+            &role,
+            &session(node, now),
+            &node.grpc,
+            &node.http,
+            &node.reach.join(","),
+            &rate,
+            &applied,
+        ])
     };
-    std::iter::once(header).chain(status.nodes.iter().map(to_row)).collect()
+    std::iter::once(header)
+        .chain(status.nodes.iter().map(to_row))
+        .collect()
 }
 
 fn session(node: &v1::NodeStatus, now: Timestamp) -> String {
     match &node.session {
         None => "none".to_owned(),
-        // The role shows the connection and this column shows the lease. "alive" would seem to contradict "unreachable".
-        Some(session) if has_lease_but_is_unreachable(node) => format!("renewed {} ago", ago(session.renewed_unix_ms, now)),
+        // The role shows the connection and this column shows the lease. "alive" would seem to
+        // contradict "unreachable".
+        Some(session) if has_lease_but_is_unreachable(node) => {
+            format!("renewed {} ago", ago(session.renewed_unix_ms, now))
+        }
         Some(session) if session.alive => format!("alive {}", ago(session.since_unix_ms, now)),
         Some(session) => format!("ended {} ago", ago(session.since_unix_ms, now)),
     }
@@ -116,14 +188,30 @@ fn has_lease_but_is_unreachable(node: &v1::NodeStatus) -> bool {
 }
 
 fn segments(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<Vec<String>> {
-    let header = row(["SEGMENT", "OWNER", "EPOCH", "LEASE", "SINCE", "HOME", "DEVICES", "FENCING"]);
+    let header = row([
+        "SEGMENT", "OWNER", "EPOCH", "LEASE", "SINCE", "HOME", "DEVICES", "FENCING",
+    ]);
     let to_row = |segment: &v1::SegmentStatus| {
-        let handover = if segment.successor.is_empty() { String::new() } else { format!(" -> {}", segment.successor) };
+        let handover = if segment.successor.is_empty() {
+            String::new()
+        } else {
+            format!(" -> {}", segment.successor)
+        };
         let owner = or_dash(&segment.owner) + &handover;
-        let lease = segment.lease_remaining_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"));
-        let since = if segment.since_unix_ms == 0 { "-".to_owned() } else { ago(segment.since_unix_ms, now) };
+        let lease = segment
+            .lease_remaining_ms
+            .map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"));
+        let since = if segment.since_unix_ms == 0 {
+            "-".to_owned()
+        } else {
+            ago(segment.since_unix_ms, now)
+        };
         let devices = format!("{}/{} online", segment.devices_online, segment.devices);
-        let fencing: Vec<String> = segment.rungs.iter().map(|(level, count)| format!("{count} x {level}")).collect();
+        let fencing: Vec<String> = segment
+            .rungs
+            .iter()
+            .map(|(level, count)| format!("{count} x {level}"))
+            .collect();
         row([
             &segment.name,
             &owner,
@@ -135,7 +223,9 @@ fn segments(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<Vec<St
             &or_dash(&fencing.join(", ")),
         ])
     };
-    std::iter::once(header).chain(status.segments.iter().map(to_row)).collect()
+    std::iter::once(header)
+        .chain(status.segments.iter().map(to_row))
+        .collect()
 }
 
 /// Returns one line for each item that needs attention.
@@ -148,38 +238,85 @@ fn site_warnings(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<S
     let all_support = newest > status.level && status.nodes.iter().all(|node| node.level >= newest);
     let raise_hint = all_support
         .then(|| format!("! all nodes support feature level {newest}; once you will not downgrade, run `labkeeper cluster level raise`"));
-    let stalls = status.nodes.iter().filter(|node| !node.stall.is_empty()).map(|node| format!("! {}", node.stall));
+    let stalls = status
+        .nodes
+        .iter()
+        .filter(|node| !node.stall.is_empty())
+        .map(|node| format!("! {}", node.stall));
     let open_sessions = status.nodes.iter().filter(|node| has_lease_but_is_unreachable(node)).map(|node| {
         let outlook =
             if status.leader.is_empty() { "recording its end needs a quorum" } else { "it ends unless the node renews it at the leader" };
         format!("! {} has no connection to {}, whose lease session is still recorded as open: {outlook}", status.answered_by, node.name)
     });
     let other_site = (!status.other_site.is_empty()).then(|| format!("! {}", status.other_site));
-    let site = other_site.into_iter().chain(leaderless).chain(open_sessions).chain(stalls).chain(raise_hint);
-    site.chain(status.segments.iter().flat_map(|segment| segment_warnings(segment, now))).collect()
+    let site = other_site
+        .into_iter()
+        .chain(leaderless)
+        .chain(open_sessions)
+        .chain(stalls)
+        .chain(raise_hint);
+    site.chain(
+        status
+            .segments
+            .iter()
+            .flat_map(|segment| segment_warnings(segment, now)),
+    )
+    .collect()
 }
 
 fn segment_warnings(segment: &v1::SegmentStatus, now: Timestamp) -> Vec<String> {
     let held = segment.held.iter().map(|held| {
         let reason = enum_text::describe_hold(held.hold.as_ref().map_or(0, |hold| hold.reason));
-        format!("! {}: {reason}; check the device, then run `labkeeper cluster confirm {}`", held.tag, held.tag)
+        format!(
+            "! {}: {reason}; check the device, then run `labkeeper cluster confirm {}`",
+            held.tag, held.tag
+        )
     });
     let drifting = segment.drifting.iter().map(|drifting| {
-        let (setpoint, actual) =
-            (format_value(drifting.desired.as_ref()), format_value(drifting.drift.as_ref().and_then(|drift| drift.actual.as_ref())));
+        let (setpoint, actual) = (
+            format_value(drifting.desired.as_ref()),
+            format_value(
+                drifting
+                    .drift
+                    .as_ref()
+                    .and_then(|drift| drift.actual.as_ref()),
+            ),
+        );
         let outcome = enum_text::outcome(drifting.drift.as_ref().map_or(0, |drift| drift.outcome));
-        format!("! {}: the setpoint is {setpoint}, the device had {actual} ({outcome})", drifting.tag)
+        format!(
+            "! {}: the setpoint is {setpoint}, the device had {actual} ({outcome})",
+            drifting.tag
+        )
     });
     let quarantined = segment.quarantined.iter().map(|device| {
-        format!("! {}/{}: quarantined for {}: {}", segment.name, device.device, ago(device.since_unix_ms, now), device.reason)
+        format!(
+            "! {}/{}: quarantined for {}: {}",
+            segment.name,
+            device.device,
+            ago(device.since_unix_ms, now),
+            device.reason
+        )
     });
-    let no_failover = (!segment.no_failover.is_empty()).then(|| format!("! {} has no failover: {}", segment.name, segment.no_failover));
-    held.chain(drifting).chain(quarantined).chain(no_failover).collect()
+    let no_failover = (!segment.no_failover.is_empty()).then(|| {
+        format!(
+            "! {} has no failover: {}",
+            segment.name, segment.no_failover
+        )
+    });
+    held.chain(drifting)
+        .chain(quarantined)
+        .chain(no_failover)
+        .collect()
 }
 
 /// Formats a protobuf value. A type that this version does not know is shown as "-".
 fn format_value(value: Option<&v1::Value>) -> String {
-    value::to_text(value.cloned().and_then(|value| Value::try_from(value).ok()).as_ref())
+    value::to_text(
+        value
+            .cloned()
+            .and_then(|value| Value::try_from(value).ok())
+            .as_ref(),
+    )
 }
 
 /// Explains the placement of a segment, if `--why` was given.
@@ -187,18 +324,42 @@ fn explain_placement(segment: &v1::SegmentStatus) -> Option<Vec<String>> {
     let placement = segment.placement.as_ref()?;
     let mut lines = vec![placement.in_words.clone()];
     if !segment.owner.is_empty() {
-        lines.push(format!("  {} got the segment because {}", segment.owner, enum_text::describe_cause(segment.cause)));
+        lines.push(format!(
+            "  {} got the segment because {}",
+            segment.owner,
+            enum_text::describe_cause(segment.cause)
+        ));
     }
     let candidates = placement.candidates.iter().map(|candidate| {
-        let eligibility = if candidate.eligible { "can own it" } else { "cannot own it" };
-        row([&format!("  {}", candidate.node), eligibility, &candidate.why])
+        let eligibility = if candidate.eligible {
+            "can own it"
+        } else {
+            "cannot own it"
+        };
+        row([
+            &format!("  {}", candidate.node),
+            eligibility,
+            &candidate.why,
+        ])
     });
     lines.extend(columns(&candidates.collect::<Vec<_>>()));
     Some(lines)
 }
 
 fn takeovers(takeovers: &[v1::TakeoverStatus], now: Timestamp) -> Vec<Vec<String>> {
-    let header = row(["TAKEOVER", "FROM", "TO", "EPOCH", "AGO", "CAUSE", "ENDED", "ASSIGNED", "CONNECTED", "READ", "CONTROLLED"]);
+    let header = row([
+        "TAKEOVER",
+        "FROM",
+        "TO",
+        "EPOCH",
+        "AGO",
+        "CAUSE",
+        "ENDED",
+        "ASSIGNED",
+        "CONNECTED",
+        "READ",
+        "CONTROLLED",
+    ]);
     let ms = |step: Option<u64>| step.map_or_else(|| "-".to_owned(), format_duration);
     let to_row = |takeover: &v1::TakeoverStatus| {
         row([
@@ -215,21 +376,33 @@ fn takeovers(takeovers: &[v1::TakeoverStatus], now: Timestamp) -> Vec<Vec<String
             &ms(takeover.enabled_ms),
         ])
     };
-    std::iter::once(header).chain(takeovers.iter().take(TAKEOVERS_SHOWN).map(to_row)).collect()
+    std::iter::once(header)
+        .chain(takeovers.iter().take(TAKEOVERS_SHOWN).map(to_row))
+        .collect()
 }
 
-/// Formats the duration of a takeover step. Durations below 10 s are shown in milliseconds. Longer ones, which occur after a shutdown of
-/// the whole cluster, are rounded.
+/// Formats the duration of a takeover step. Durations below 10 s are shown in milliseconds. Longer
+/// ones, which occur after a shutdown of the whole cluster, are rounded.
 fn format_duration(ms: u64) -> String {
-    if ms < 10_000 { format!("{ms} ms") } else { value::span(Duration::from_millis(ms)) }
+    if ms < 10_000 {
+        format!("{ms} ms")
+    } else {
+        value::span(Duration::from_millis(ms))
+    }
 }
 
 /// Describes a takeover in one line: "cryo: lab-b -> lab-a, uncontrolled for 1911 ms".
 #[must_use]
 pub(crate) fn describe_takeover(takeover: &v1::TakeoverStatus) -> String {
-    let v1::TakeoverStatus { segment, from, to, .. } = takeover;
+    let v1::TakeoverStatus {
+        segment, from, to, ..
+    } = takeover;
     match takeover.enabled_ms {
-        Some(ms) => format!("{segment}: {} -> {to}, uncontrolled for {}", or_dash(from), format_duration(ms)),
+        Some(ms) => format!(
+            "{segment}: {} -> {to}, uncontrolled for {}",
+            or_dash(from),
+            format_duration(ms)
+        ),
         None => format!("{segment}: {} -> {to}, not controlled yet", or_dash(from)),
     }
 }
@@ -272,61 +445,138 @@ mod tests {
 
     #[test]
     fn healthy_lab_shows_only_two_tables() {
-        let segments = vec![v1::SegmentStatus { name: "cryo".into(), owner: "lab-a".into(), ..v1::SegmentStatus::default() }];
-        let quiet = v1::GetClusterStatusResponse { segments, takeovers: vec![], ..status() };
+        let segments = vec![v1::SegmentStatus {
+            name: "cryo".into(),
+            owner: "lab-a".into(),
+            ..v1::SegmentStatus::default()
+        }];
+        let quiet = v1::GetClusterStatusResponse {
+            segments,
+            takeovers: vec![],
+            ..status()
+        };
         assert_eq!(text_at(&quiet, NOON).matches("\n\n").count(), 2);
     }
 
     #[test]
     fn status_without_quorum_names_no_leader() {
-        let lost = text_at(&v1::GetClusterStatusResponse { leader: String::new(), ..status() }, NOON);
+        let lost = text_at(
+            &v1::GetClusterStatusResponse {
+                leader: String::new(),
+                ..status()
+            },
+            NOON,
+        );
         assert!(
             lost.starts_with(r#"site "Lab", version 7, feature level 2; no quorum and no leader, term 4; reported by lab-a"#),
             "{lost}"
         );
-        assert!(lost.contains("\n! 1 of 2 nodes respond: nothing can be committed until"), "{lost}");
-        assert!(lost.contains("1 voter (lab-a): too few respond for a quorum"), "{lost}");
+        assert!(
+            lost.contains("\n! 1 of 2 nodes respond: nothing can be committed until"),
+            "{lost}"
+        );
+        assert!(
+            lost.contains("1 voter (lab-a): too few respond for a quorum"),
+            "{lost}"
+        );
     }
 
     #[test]
     fn unreachable_node_with_an_open_session_is_not_called_alive() {
-        for (leader, outlook) in [("lab-a", "it ends unless the node renews it at the leader"), ("", "recording its end needs a quorum")] {
-            let mut cut_off = v1::GetClusterStatusResponse { leader: leader.into(), ..status() };
+        for (leader, outlook) in [
+            ("lab-a", "it ends unless the node renews it at the leader"),
+            ("", "recording its end needs a quorum"),
+        ] {
+            let mut cut_off = v1::GetClusterStatusResponse {
+                leader: leader.into(),
+                ..status()
+            };
             cut_off.nodes[1].session = cut_off.nodes[0].session;
             let shown = text_at(&cut_off, NOON);
-            let line = shown.lines().find(|line| line.starts_with("lab-b")).expect("a row");
-            assert!(line.contains("unreachable") && line.contains("renewed 0.2 s ago") && !line.contains("alive"), "{line}");
-            let explanation = format!("! lab-a has no connection to lab-b, whose lease session is still recorded as open: {outlook}\n");
+            let line = shown
+                .lines()
+                .find(|line| line.starts_with("lab-b"))
+                .expect("a row");
+            assert!(
+                line.contains("unreachable")
+                    && line.contains("renewed 0.2 s ago")
+                    && !line.contains("alive"),
+                "{line}"
+            );
+            let explanation = format!(
+                "! lab-a has no connection to lab-b, whose lease session is still recorded as open: {outlook}\n"
+            );
             assert!(shown.contains(&explanation), "{shown}");
         }
     }
 
     #[test]
     fn uninitialized_node_shows_how_to_init_or_join() {
-        let empty = v1::GetClusterStatusResponse { answered_by: "lab-a".into(), ..Default::default() };
-        assert!(text(&empty).contains("lab-a belongs to no cluster: run `labkeeper cluster init --endpoint A`"));
+        let empty = v1::GetClusterStatusResponse {
+            answered_by: "lab-a".into(),
+            ..Default::default()
+        };
+        assert!(
+            text(&empty)
+                .contains("lab-a belongs to no cluster: run `labkeeper cluster init --endpoint A`")
+        );
     }
 
     #[test]
     fn status_shows_fault_tolerance_and_node_removal() {
         let describe = |voters: &[&str], may_lose| {
             let voters = voters.iter().map(|name| (*name).to_owned()).collect();
-            fault_tolerance(&v1::GetClusterStatusResponse { voters, may_lose, ..status() }).unwrap_or_default()
+            fault_tolerance(&v1::GetClusterStatusResponse {
+                voters,
+                may_lose,
+                ..status()
+            })
+            .unwrap_or_default()
         };
-        assert_eq!(describe(&["a", "b", "c"], 1), "3 voters (a, b, c): can tolerate one failure");
-        assert_eq!(describe(&["a", "b", "c"], 0), "3 voters (a, b, c): cannot tolerate another failure");
+        assert_eq!(
+            describe(&["a", "b", "c"], 1),
+            "3 voters (a, b, c): can tolerate one failure"
+        );
+        assert_eq!(
+            describe(&["a", "b", "c"], 0),
+            "3 voters (a, b, c): cannot tolerate another failure"
+        );
         assert!(describe(&["a", "b"], 0).contains("if either fails"));
         assert_eq!(describe(&[], 0), "", "version 0.1 reports no voters");
-        let removed = text(&v1::GetClusterStatusResponse { removed: true, ..status() });
-        assert!(removed.starts_with("lab-a was removed from the site: ") && removed.contains("labkeeper rejoin"), "{removed}");
+        let removed = text(&v1::GetClusterStatusResponse {
+            removed: true,
+            ..status()
+        });
+        assert!(
+            removed.starts_with("lab-a was removed from the site: ")
+                && removed.contains("labkeeper rejoin"),
+            "{removed}"
+        );
     }
 
     #[test]
     fn takeover_is_described_in_one_line() {
-        assert_eq!(describe_takeover(&takeover()), "cryo: lab-b -> lab-a, uncontrolled for 1911 ms");
-        let in_progress = v1::TakeoverStatus { from: String::new(), enabled_ms: None, ..takeover() };
-        assert_eq!(describe_takeover(&in_progress), "cryo: - -> lab-a, not controlled yet");
-        let long = v1::TakeoverStatus { enabled_ms: Some(1_189_904), ..takeover() };
-        assert_eq!(describe_takeover(&long), "cryo: lab-b -> lab-a, uncontrolled for 20 min", "the whole cluster was off");
+        assert_eq!(
+            describe_takeover(&takeover()),
+            "cryo: lab-b -> lab-a, uncontrolled for 1911 ms"
+        );
+        let in_progress = v1::TakeoverStatus {
+            from: String::new(),
+            enabled_ms: None,
+            ..takeover()
+        };
+        assert_eq!(
+            describe_takeover(&in_progress),
+            "cryo: - -> lab-a, not controlled yet"
+        );
+        let long = v1::TakeoverStatus {
+            enabled_ms: Some(1_189_904),
+            ..takeover()
+        };
+        assert_eq!(
+            describe_takeover(&long),
+            "cryo: lab-b -> lab-a, uncontrolled for 20 min",
+            "the whole cluster was off"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! A node's supervision tree as JSON. Its keys are stable: they may be added, but never removed or renamed.
+//! A node's supervision tree as JSON. Its keys are stable: they may be added, but never removed or
+//! renamed.
 
 use labkeeper_proto::v1;
 use serde::Serialize;
@@ -47,8 +48,16 @@ struct MailboxJson {
 
 impl From<&v1::Tree> for TreeJson {
     fn from(tree: &v1::Tree) -> Self {
-        let children = tree.children.iter().map(|child| ChildJson::new(child, tree.now_ms)).collect();
-        Self { node: tree.node.clone(), uptime_ms: tree.now_ms, children }
+        let children = tree
+            .children
+            .iter()
+            .map(|child| ChildJson::new(child, tree.now_ms))
+            .collect();
+        Self {
+            node: tree.node.clone(),
+            uptime_ms: tree.now_ms,
+            children,
+        }
     }
 }
 
@@ -57,7 +66,11 @@ impl ChildJson {
     pub(super) fn new(child: &v1::TreeChild, now_ms: u64) -> Self {
         Self {
             path: child.path.clone(),
-            kind: if child.kind() == v1::ChildKind::Supervisor { "supervisor" } else { "worker" },
+            kind: if child.kind() == v1::ChildKind::Supervisor {
+                "supervisor"
+            } else {
+                "worker"
+            },
             state: state(child.state()),
             state_ms: now_ms.saturating_sub(child.since_ms),
             retry_in_ms: child.retry_at_ms.map(|at| at.saturating_sub(now_ms)),
@@ -77,7 +90,9 @@ impl ChildJson {
                 capacity: mailbox.capacity,
                 dropped: mailbox.dropped,
             }),
-            busy_ms: child.busy_since_ms.map(|since| now_ms.saturating_sub(since)),
+            busy_ms: child
+                .busy_since_ms
+                .map(|since| now_ms.saturating_sub(since)),
         }
     }
 }
@@ -125,25 +140,41 @@ pub(super) fn sample() -> v1::Tree {
         restarts: 3,
         restarts_in_window: 2,
         last_exit: Some(panicked.clone()),
-        mailbox: Some(v1::Mailbox { depth: 64, capacity: 64, dropped: 12 }),
+        mailbox: Some(v1::Mailbox {
+            depth: 64,
+            capacity: 64,
+            dropped: 12,
+        }),
         ..running("node/segments/cryo/127.0.0.1:502", v1::ChildKind::Worker)
     };
     let pump = v1::TreeChild {
         state: v1::ChildState::Quarantined.into(),
         since_ms: 50_000,
         quarantine: "failed 6 times within 60s".into(),
-        last_exit: Some(v1::ChildExit { at_ms: 50_000, reason: "hung: no progress for 5s".into(), location: String::new(), ..panicked }),
+        last_exit: Some(v1::ChildExit {
+            at_ms: 50_000,
+            reason: "hung: no progress for 5s".into(),
+            location: String::new(),
+            ..panicked
+        }),
         ..running("node/segments/vacuum", v1::ChildKind::Worker)
     };
     let children = vec![
         running("node", v1::ChildKind::Supervisor),
-        v1::TreeChild { busy_since_ms: Some(56_800), ..running("node/session", v1::ChildKind::Worker) },
+        v1::TreeChild {
+            busy_since_ms: Some(56_800),
+            ..running("node/session", v1::ChildKind::Worker)
+        },
         running("node/segments", v1::ChildKind::Supervisor),
         running("node/segments/cryo", v1::ChildKind::Supervisor),
         bus,
         pump,
     ];
-    v1::Tree { node: "lab-a".into(), now_ms: 60_000, children }
+    v1::Tree {
+        node: "lab-a".into(),
+        now_ms: 60_000,
+        children,
+    }
 }
 
 #[cfg(test)]
@@ -153,7 +184,10 @@ mod tests {
     #[test]
     fn task_json_keys_are_stable() {
         let json = serde_json::to_value(TreeJson::from(&sample())).expect("JSON");
-        assert_eq!((json["node"].as_str(), json["uptime_ms"].as_u64()), (Some("lab-a"), Some(60_000)));
+        assert_eq!(
+            (json["node"].as_str(), json["uptime_ms"].as_u64()),
+            (Some("lab-a"), Some(60_000))
+        );
         assert_eq!(
             serde_json::to_string(&TreeJson::from(&sample()).children[4]).expect("JSON"),
             concat!(

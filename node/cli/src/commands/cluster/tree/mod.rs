@@ -1,6 +1,8 @@
-//! `labkeeper tree`: shows a node's supervision tree with its failures, and restarts, kills, quarantines or releases tasks.
+//! `labkeeper tree`: shows a node's supervision tree with its failures, and restarts, kills,
+//! quarantines or releases tasks.
 //!
-//! Any node can return the tree of any other node. With --follow, the tree is printed again after each change.
+//! Any node can return the tree of any other node. With --follow, the tree is printed again after
+//! each change.
 
 mod json;
 mod text;
@@ -63,25 +65,46 @@ struct ActionArgs {
 /// Fails if the node or the task does not exist, or if no node responds.
 pub(crate) async fn run(args: TreeArgs) -> Result<(), CliError> {
     match args.action {
-        Some(TreeAction::Restart(action)) => control_task(&action, v1::ChildAction::Restart, "restarted").await,
-        Some(TreeAction::Kill(action)) => control_task(&action, v1::ChildAction::Kill, "killed").await,
-        Some(TreeAction::Quarantine(action)) => control_task(&action, v1::ChildAction::Quarantine, "quarantined").await,
-        Some(TreeAction::Release(action)) => control_task(&action, v1::ChildAction::Release, "released").await,
+        Some(TreeAction::Restart(action)) => {
+            control_task(&action, v1::ChildAction::Restart, "restarted").await
+        }
+        Some(TreeAction::Kill(action)) => {
+            control_task(&action, v1::ChildAction::Kill, "killed").await
+        }
+        Some(TreeAction::Quarantine(action)) => {
+            control_task(&action, v1::ChildAction::Quarantine, "quarantined").await
+        }
+        Some(TreeAction::Release(action)) => {
+            control_task(&action, v1::ChildAction::Release, "released").await
+        }
         None => {
             let client = Client::new(&args.client)?;
             let node = args.node.unwrap_or_default();
-            let output = Output { json: args.client.json };
-            if args.follow { follow(&client, node, output).await } else { show(&fetch(&client, node).await?, output) }
+            let output = Output {
+                json: args.client.json,
+            };
+            if args.follow {
+                follow(&client, node, output).await
+            } else {
+                show(&fetch(&client, node).await?, output)
+            }
         }
     }
 }
 
 async fn fetch(client: &Client, node: String) -> Result<v1::Tree, CliError> {
-    let request = v1::GetTreeRequest { node, passed_on: false };
+    let request = v1::GetTreeRequest {
+        node,
+        passed_on: false,
+    };
     let response = client
         .call(Retry::Idempotent, async |channel, _| {
-            let mut service = TreeServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-            service.get_tree(request.clone()).await.map(Response::into_inner)
+            let mut service =
+                TreeServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service
+                .get_tree(request.clone())
+                .await
+                .map(Response::into_inner)
         })
         .await?;
     Ok(response.tree.unwrap_or_default())
@@ -98,8 +121,12 @@ fn show(tree: &v1::Tree, output: Output) -> Result<(), CliError> {
 async fn follow(client: &Client, node: String, output: Output) -> Result<(), CliError> {
     let mut stream = open(client, node).await?;
     loop {
-        let message = stream.message().await.map_err(|status| CliError::from(Failure::from_status("the connected node", &status)))?;
-        let Some(v1::WatchTreeResponse { tree: Some(tree) }) = message else { return Ok(()) };
+        let message = stream.message().await.map_err(|status| {
+            CliError::from(Failure::from_status("the connected node", &status))
+        })?;
+        let Some(v1::WatchTreeResponse { tree: Some(tree) }) = message else {
+            return Ok(());
+        };
         match (output.json, output.is_interactive()) {
             (true, _) => output.json(&TreeJson::from(&tree), JsonLayout::Line)?,
             (false, true) => screen::draw(output, &text::lines(&tree))?,
@@ -109,16 +136,27 @@ async fn follow(client: &Client, node: String, output: Output) -> Result<(), Cli
 }
 
 async fn open(client: &Client, node: String) -> Result<Streaming<v1::WatchTreeResponse>, Failure> {
-    let request = v1::WatchTreeRequest { node, passed_on: false };
+    let request = v1::WatchTreeRequest {
+        node,
+        passed_on: false,
+    };
     client
         .call(Retry::Idempotent, async |channel, _| {
-            let mut service = TreeServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-            service.watch_tree(request.clone()).await.map(Response::into_inner)
+            let mut service =
+                TreeServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service
+                .watch_tree(request.clone())
+                .await
+                .map(Response::into_inner)
         })
         .await
 }
 
-async fn control_task(args: &ActionArgs, action: v1::ChildAction, verb: &str) -> Result<(), CliError> {
+async fn control_task(
+    args: &ActionArgs,
+    action: v1::ChildAction,
+    verb: &str,
+) -> Result<(), CliError> {
     let (node, path) = split_target(&args.target)?;
     let request = v1::ControlChildRequest {
         node: node.to_owned(),
@@ -130,13 +168,24 @@ async fn control_task(args: &ActionArgs, action: v1::ChildAction, verb: &str) ->
     };
     let response = Client::new(&args.client)?
         .call(Retry::AtMostOnce, async |channel, _| {
-            TreeServiceClient::new(channel).control_child(request.clone()).await.map(Response::into_inner)
+            TreeServiceClient::new(channel)
+                .control_child(request.clone())
+                .await
+                .map(Response::into_inner)
         })
         .await?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        let child = response.child.as_ref().map(|child| ChildJson::new(child, response.now_ms));
-        return output.json(&serde_json::json!({ "node": node, "path": path, "child": child }), JsonLayout::Document);
+        let child = response
+            .child
+            .as_ref()
+            .map(|child| ChildJson::new(child, response.now_ms));
+        return output.json(
+            &serde_json::json!({ "node": node, "path": path, "child": child }),
+            JsonLayout::Document,
+        );
     }
     output.line(format!("{path} of {node} was {verb}"))
 }
@@ -147,7 +196,11 @@ fn split_target(target: &str) -> Result<(&str, &str), CliError> {
         Some((node, path)) if !node.is_empty() && !path.is_empty() => Ok((node, path)),
         _ => {
             let remedy = "use a path such as lab-a/ownership/segments/cryo; `labkeeper tree lab-a` lists the tasks";
-            Err(CliError::usage(ErrorCode::BadRequest, format!("{target:?} is not NODE/PATH"), remedy))
+            Err(CliError::usage(
+                ErrorCode::BadRequest,
+                format!("{target:?} is not NODE/PATH"),
+                remedy,
+            ))
         }
     }
 }
@@ -158,9 +211,18 @@ mod tests {
 
     #[test]
     fn target_splits_into_node_and_path() {
-        assert_eq!(split_target("lab-a/segments/cryo").expect("a target"), ("lab-a", "segments/cryo"));
+        assert_eq!(
+            split_target("lab-a/segments/cryo").expect("a target"),
+            ("lab-a", "segments/cryo")
+        );
         for bad in ["lab-a", "lab-a/", "/segments", ""] {
-            assert!(split_target(bad).expect_err(bad).to_string().contains("is not NODE/PATH"), "{bad}");
+            assert!(
+                split_target(bad)
+                    .expect_err(bad)
+                    .to_string()
+                    .contains("is not NODE/PATH"),
+                "{bad}"
+            );
         }
     }
 }

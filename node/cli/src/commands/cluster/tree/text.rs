@@ -1,4 +1,5 @@
-//! Formats a supervision tree as text: one line per task, indented below its supervisor and truncated to a typical screen width.
+//! Formats a supervision tree as text: one line per task, indented below its supervisor and
+//! truncated to a typical screen width.
 
 use super::json::state;
 use crate::output::value::span;
@@ -6,7 +7,8 @@ use crate::output::{columns, row};
 use labkeeper_proto::v1;
 use std::time::Duration;
 
-/// The maximum line width. It fits a terminal that fills half of a typical screen. The last column, the error text, is truncated.
+/// The maximum line width. It fits a terminal that fills half of a typical screen. The last column,
+/// the error text, is truncated.
 const WIDTH_MAX: usize = 140;
 /// A task is shown as busy only if its current step has taken at least this long.
 const BUSY_MIN: Duration = Duration::from_millis(100);
@@ -15,17 +17,41 @@ const BUSY_MIN: Duration = Duration::from_millis(100);
 #[must_use]
 pub(super) fn lines(tree: &v1::Tree) -> Vec<String> {
     let header = row(["TASK", "STATE", "FOR", "RESTARTS", "MAILBOX", "LAST EXIT"]);
-    let rows = tree.children.iter().map(|child| task_row(child, tree.now_ms));
+    let rows = tree
+        .children
+        .iter()
+        .map(|child| task_row(child, tree.now_ms));
     let table = columns(&std::iter::once(header).chain(rows).collect::<Vec<_>>());
-    let title = format!("{}, up {}", tree.node, span(Duration::from_millis(tree.now_ms)));
-    std::iter::once(title).chain(table).chain(tree.children.iter().flat_map(traceback)).map(|line| truncate(&line)).collect()
+    let title = format!(
+        "{}, up {}",
+        tree.node,
+        span(Duration::from_millis(tree.now_ms))
+    );
+    std::iter::once(title)
+        .chain(table)
+        .chain(tree.children.iter().flat_map(traceback))
+        .map(|line| truncate(&line))
+        .collect()
 }
 
-/// Returns a multi-line exit reason, such as the traceback of a Python driver, for printing below the table.
+/// Returns a multi-line exit reason, such as the traceback of a Python driver, for printing below
+/// the table.
 fn traceback(child: &v1::TreeChild) -> Vec<String> {
-    let Some(exit) = child.last_exit.as_ref().filter(|exit| exit.reason.contains('\n')) else { return vec![] };
-    let lines = exit.reason.lines().map(|line| format!("  {}", line.replace(char::is_control, " ")));
-    [String::new(), format!("{}:", child.path)].into_iter().chain(lines).collect()
+    let Some(exit) = child
+        .last_exit
+        .as_ref()
+        .filter(|exit| exit.reason.contains('\n'))
+    else {
+        return vec![];
+    };
+    let lines = exit
+        .reason
+        .lines()
+        .map(|line| format!("  {}", line.replace(char::is_control, " ")));
+    [String::new(), format!("{}:", child.path)]
+        .into_iter()
+        .chain(lines)
+        .collect()
 }
 
 fn truncate(line: &str) -> String {
@@ -39,42 +65,83 @@ fn task_row(child: &v1::TreeChild, now_ms: u64) -> Vec<String> {
     let since = |ms: u64| Duration::from_millis(now_ms.saturating_sub(ms));
     let depth = child.path.matches('/').count();
     let id = child.path.rsplit('/').next().unwrap_or_default();
-    let suffix = if child.kind() == v1::ChildKind::Supervisor { "/" } else { "" };
+    let suffix = if child.kind() == v1::ChildKind::Supervisor {
+        "/"
+    } else {
+        ""
+    };
     let restarts = match (child.restarts, child.restarts_in_window) {
         (0, _) => "-".to_owned(),
         (total, recent) => format!("{total} ({recent}/{})", child.restarts_max),
     };
-    let mailbox = child.mailbox.map_or_else(|| "-".to_owned(), |mailbox| describe_mailbox(&mailbox));
-    row([&format!("{}{id}{suffix}", "  ".repeat(depth)), &describe_state(child, now_ms), &span(since(child.since_ms)), &restarts, &mailbox])
-        .into_iter()
-        .chain([describe_exit(child, now_ms)])
-        .collect()
+    let mailbox = child
+        .mailbox
+        .map_or_else(|| "-".to_owned(), |mailbox| describe_mailbox(&mailbox));
+    row([
+        &format!("{}{id}{suffix}", "  ".repeat(depth)),
+        &describe_state(child, now_ms),
+        &span(since(child.since_ms)),
+        &restarts,
+        &mailbox,
+    ])
+    .into_iter()
+    .chain([describe_exit(child, now_ms)])
+    .collect()
 }
 
 fn describe_state(child: &v1::TreeChild, now_ms: u64) -> String {
     let name = state(child.state()).replace('_', " ");
-    let busy = child.busy_since_ms.map(|since| Duration::from_millis(now_ms.saturating_sub(since)));
+    let busy = child
+        .busy_since_ms
+        .map(|since| Duration::from_millis(now_ms.saturating_sub(since)));
     match (child.retry_at_ms, busy.filter(|busy| *busy >= BUSY_MIN)) {
-        (Some(at), _) => format!("{name}, {} to go", span(Duration::from_millis(at.saturating_sub(now_ms)))),
+        (Some(at), _) => format!(
+            "{name}, {} to go",
+            span(Duration::from_millis(at.saturating_sub(now_ms)))
+        ),
         (None, Some(busy)) => format!("{name}, busy {}", span(busy)),
         (None, None) => name,
     }
 }
 
 fn describe_mailbox(mailbox: &v1::Mailbox) -> String {
-    let v1::Mailbox { depth, capacity, dropped } = mailbox;
-    if *dropped == 0 { format!("{depth}/{capacity}") } else { format!("{depth}/{capacity}, {dropped} dropped") }
+    let v1::Mailbox {
+        depth,
+        capacity,
+        dropped,
+    } = mailbox;
+    if *dropped == 0 {
+        format!("{depth}/{capacity}")
+    } else {
+        format!("{depth}/{capacity}, {dropped} dropped")
+    }
 }
 
 /// Describes why the task is quarantined, and its last exit if that was a failure.
 fn describe_exit(child: &v1::TreeChild, now_ms: u64) -> String {
-    let exit = child.last_exit.as_ref().filter(|exit| exit.abnormal).map(|exit| {
-        let location = if exit.location.is_empty() { String::new() } else { format!(" at {}", exit.location) };
-        format!("{} ago: {}{location}", span(Duration::from_millis(now_ms.saturating_sub(exit.at_ms))), exit.reason)
-    });
+    let exit = child
+        .last_exit
+        .as_ref()
+        .filter(|exit| exit.abnormal)
+        .map(|exit| {
+            let location = if exit.location.is_empty() {
+                String::new()
+            } else {
+                format!(" at {}", exit.location)
+            };
+            format!(
+                "{} ago: {}{location}",
+                span(Duration::from_millis(now_ms.saturating_sub(exit.at_ms))),
+                exit.reason
+            )
+        });
     let quarantine = (!child.quarantine.is_empty()).then(|| child.quarantine.clone());
     // Collapse a multi-line message, so that it does not break the table.
-    let text = quarantine.into_iter().chain(exit).collect::<Vec<_>>().join("; ");
+    let text = quarantine
+        .into_iter()
+        .chain(exit)
+        .collect::<Vec<_>>()
+        .join("; ");
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -100,7 +167,10 @@ mod tests {
             let squeezed = line.split_whitespace().collect::<Vec<_>>().join(" ");
             assert!(squeezed.starts_with(expected), "{line}");
         }
-        let indents: Vec<_> = lines[2..].iter().map(|line| line.len() - line.trim_start().len()).collect();
+        let indents: Vec<_> = lines[2..]
+            .iter()
+            .map(|line| line.len() - line.trim_start().len())
+            .collect();
         assert_eq!(indents, [0, 2, 2, 4, 6, 4]);
     }
 
@@ -110,7 +180,10 @@ mod tests {
         let exit = tree.children[4].last_exit.as_mut().expect("an exit");
         exit.reason = "panicked: one\ntwo ".to_owned() + &"x".repeat(300);
         for line in lines(&tree) {
-            assert!(line.chars().count() <= WIDTH_MAX && !line.contains('\n'), "{line}");
+            assert!(
+                line.chars().count() <= WIDTH_MAX && !line.contains('\n'),
+                "{line}"
+            );
         }
         assert!(lines(&tree)[6].ends_with('…'));
     }

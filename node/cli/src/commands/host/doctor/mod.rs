@@ -1,12 +1,15 @@
-//! `labkeeper doctor`: checks this host and its site, and prints each problem with its remedy. It changes nothing. It connects to no
-//! device, because a second connection could disconnect the owner.
+//! `labkeeper doctor`: checks this host and its site, and prints each problem with its remedy. It
+//! changes nothing. It connects to no device, because a second connection could disconnect the
+//! owner.
 
 mod host;
 mod site;
 
 use super::node::LocalNodeArgs;
 use crate::client::local_node;
-use crate::commands::cluster::access::authentication::{NO_USERS, NO_USERS_REMEDY, is_closed_without_users};
+use crate::commands::cluster::access::authentication::{
+    NO_USERS, NO_USERS_REMEDY, is_closed_without_users,
+};
 use crate::commands::cluster::status;
 use crate::commands::tags::alarms;
 use crate::error::CliError;
@@ -18,7 +21,8 @@ use serde::Serialize;
 
 /// Check this host and its site for problems
 ///
-/// Checks the host's ports, clock and disk, and the health of the site. Exits with status 1 if it finds a fault.
+/// Checks the host's ports, clock and disk, and the health of the site. Exits with status 1 if it
+/// finds a fault.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
@@ -42,16 +46,35 @@ pub(crate) struct Finding {
 
 impl Finding {
     fn ok(check: &'static str, text: impl Into<String>) -> Self {
-        Self { check, verdict: "ok", text: text.into(), remedy: String::new(), code: None }
+        Self {
+            check,
+            verdict: "ok",
+            text: text.into(),
+            remedy: String::new(),
+            code: None,
+        }
     }
 
     /// Creates a finding for a problem that does not prevent operation yet.
     fn warning(check: &'static str, text: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { verdict: "warning", remedy: remedy.into(), ..Self::ok(check, text) }
+        Self {
+            verdict: "warning",
+            remedy: remedy.into(),
+            ..Self::ok(check, text)
+        }
     }
 
-    fn fault(check: &'static str, code: ErrorCode, text: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { verdict: "fault", code: Some(code), ..Self::warning(check, text, remedy) }
+    fn fault(
+        check: &'static str,
+        code: ErrorCode,
+        text: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self {
+            verdict: "fault",
+            code: Some(code),
+            ..Self::warning(check, text, remedy)
+        }
     }
 }
 
@@ -63,23 +86,44 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
     let path = args.node.path();
     let output = Output { json: args.json };
     if path.try_exists().is_ok_and(|exists| !exists) {
-        let missing = Finding::warning("configuration", format!("{} does not exist", path.display()), "run `labkeeper setup` to create it");
-        return print_findings(output, &[vec![missing], before_setup(&super::setup::default_config()?)].concat());
+        let missing = Finding::warning(
+            "configuration",
+            format!("{} does not exist", path.display()),
+            "run `labkeeper setup` to create it",
+        );
+        return print_findings(
+            output,
+            &[
+                vec![missing],
+                before_setup(&super::setup::default_config()?),
+            ]
+            .concat(),
+        );
     }
     let config = NodeConfig::load(path)?;
-    let mut findings = vec![Finding::ok("configuration", format!("{} configures node {}", path.display(), config.name))];
+    let mut findings = vec![Finding::ok(
+        "configuration",
+        format!("{} configures node {}", path.display(), config.name),
+    )];
     let client = local_node::client(&config)?;
     let status = status::fetch(&client).await;
     findings.extend(host::findings(
         &config,
-        status.as_ref().is_ok_and(|status| !crate::commands::cluster::health::own_stall(status).is_empty()),
+        status
+            .as_ref()
+            .is_ok_and(|status| !crate::commands::cluster::health::own_stall(status).is_empty()),
     ));
     match status {
         Ok(status) if status.answered_by == config.name.as_str() => {
             // A node without a site may list no alarms. The status shows that problem.
-            let listed = alarms::fetch(&client, v1::ListAlarmsRequest::default()).await.unwrap_or_default();
+            let listed = alarms::fetch(&client, v1::ListAlarmsRequest::default())
+                .await
+                .unwrap_or_default();
             findings.extend(site::other_sites(&status, &listed.alarms));
-            findings.extend(site::findings(&status, labkeeper_host::clock::host_time().as_millis()));
+            findings.extend(site::findings(
+                &status,
+                labkeeper_host::clock::host_time().as_millis(),
+            ));
             if status.initialised && is_closed_without_users(&client).await {
                 findings.push(Finding::warning("users", NO_USERS, NO_USERS_REMEDY));
             }
@@ -87,10 +131,21 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
         other => {
             let reason = other.map_or_else(
                 |failure| failure.error.message,
-                |status| format!("a different node, {}, responds at its address", status.answered_by),
+                |status| {
+                    format!(
+                        "a different node, {}, responds at its address",
+                        status.answered_by
+                    )
+                },
             );
-            let remedy = "run this as root; if the node is not running, `journalctl -u labkeeper` shows why";
-            findings.push(Finding::fault("node", ErrorCode::NodeUnreachable, reason, remedy));
+            let remedy =
+                "run this as root; if the node is not running, `journalctl -u labkeeper` shows why";
+            findings.push(Finding::fault(
+                "node",
+                ErrorCode::NodeUnreachable,
+                reason,
+                remedy,
+            ));
             findings.extend(host::ports(&config));
         }
     }
@@ -99,7 +154,12 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
 
 /// Runs the checks that apply to a node that has never run.
 pub(crate) fn before_setup(config: &NodeConfig) -> Vec<Finding> {
-    [host::findings(config, false), host::ports(config), host::seeds(config)].concat()
+    [
+        host::findings(config, false),
+        host::ports(config),
+        host::seeds(config),
+    ]
+    .concat()
 }
 
 /// Prints the findings.
@@ -110,9 +170,22 @@ pub(crate) fn print_findings(output: Output, findings: &[Finding]) -> Result<(),
     if output.json {
         output.json(&findings, JsonLayout::Document)?;
     } else {
-        let rows =
-            findings.iter().flat_map(|finding| [row([finding.verdict, finding.check, &finding.text]), row(["", "", &finding.remedy])]);
+        let rows = findings.iter().flat_map(|finding| {
+            [
+                row([finding.verdict, finding.check, &finding.text]),
+                row(["", "", &finding.remedy]),
+            ]
+        });
         output.table(&rows.filter(|row| !row[2].is_empty()).collect::<Vec<_>>())?;
     }
-    findings.iter().find_map(|finding| Some(CliError::failed_with(finding.code?, &finding.text, &finding.remedy))).map_or(Ok(()), Err)
+    findings
+        .iter()
+        .find_map(|finding| {
+            Some(CliError::failed_with(
+                finding.code?,
+                &finding.text,
+                &finding.remedy,
+            ))
+        })
+        .map_or(Ok(()), Err)
 }

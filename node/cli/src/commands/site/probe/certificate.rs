@@ -1,4 +1,5 @@
-//! `labkeeper device certificate`: creates the certificate with which all nodes of a site identify themselves to OPC UA servers.
+//! `labkeeper device certificate`: creates the certificate with which all nodes of a site identify
+//! themselves to OPC UA servers.
 
 use super::{driver_error, usage_error};
 use crate::error::CliError;
@@ -12,7 +13,8 @@ use std::path::PathBuf;
 /// Arguments of `certificate`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CertificateArgs {
-    /// Directory for opcua-client.pem, which has the key, and opcua-client.der, which is for the servers
+    /// Directory for opcua-client.pem, which has the key, and opcua-client.der, which is for the
+    /// servers
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
 }
@@ -20,11 +22,23 @@ pub(crate) struct CertificateArgs {
 /// Writes both files. It never replaces a key, because servers may trust its certificate.
 pub(super) fn run(args: &CertificateArgs) -> Result<(), CliError> {
     let name = ServerOptions::CERTIFICATE_DEFAULT;
-    let (bundle, der) = labkeeper_drivers::generate_opcua_certificate().map_err(|error| driver_error(&error, "install a package"))?;
-    let [private, public] = ["pem", "der"].map(|extension| args.out.join(format!("{name}.{extension}")));
+    let (bundle, der) = labkeeper_drivers::generate_opcua_certificate()
+        .map_err(|error| driver_error(&error, "install a package"))?;
+    let [private, public] =
+        ["pem", "der"].map(|extension| args.out.join(format!("{name}.{extension}")));
     for (path, bytes, mode) in [(&private, bundle.as_bytes(), 0o600), (&public, &der, 0o644)] {
-        let written = OpenOptions::new().write(true).create_new(true).mode(mode).open(path).and_then(|mut file| file.write_all(bytes));
-        written.map_err(|error| usage_error(format!("{}: {error}", path.display()), "use the existing files, or choose another --out"))?;
+        let written = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(path)
+            .and_then(|mut file| file.write_all(bytes));
+        written.map_err(|error| {
+            usage_error(
+                format!("{}: {error}", path.display()),
+                "use the existing files, or choose another --out",
+            )
+        })?;
     }
     let (private, public) = (private.display(), public.display());
     Output { json: false }.line(format!(

@@ -20,9 +20,18 @@ pub(super) fn parse_terminators(text: &str) -> Result<(String, String), String> 
     Ok((end(send)?, end(receive)?))
 }
 
-/// Escapes the control characters in text from a device, so that a terminal does not interpret them.
+/// Escapes the control characters in text from a device, so that a terminal does not interpret
+/// them.
 pub(super) fn escape_control(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
+    text.chars()
+        .map(|c| {
+            if c.is_control() {
+                c.escape_default().to_string()
+            } else {
+                c.to_string()
+            }
+        })
+        .collect()
 }
 
 /// Sends the queries and prints the responses.
@@ -30,10 +39,18 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
     let is_scpi = args.address.driver == DriverKind::Scpi;
     let queries = match &args.what[..] {
         [] if is_scpi => vec!["*IDN?"],
-        [] => return Err(usage_error("no query was given", "specify a read-only query from the manual")),
+        [] => {
+            return Err(usage_error(
+                "no query was given",
+                "specify a read-only query from the manual",
+            ));
+        }
         given => given.iter().map(String::as_str).collect(),
     };
-    if let Some(command) = queries.iter().find(|line| line.is_empty() || is_scpi && !is_query(line)) {
+    if let Some(command) = queries
+        .iter()
+        .find(|line| line.is_empty() || is_scpi && !is_query(line))
+    {
         return Err(usage_error(
             format!("{command:?} is not a single query, and a probe only reads"),
             "use a query such as 'VOLT?', without a semicolon",
@@ -44,12 +61,24 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
         return limits::run(args, ProbeRequest::Line(queries[0])).await;
     }
     let output = args.output();
-    let width = queries.iter().map(|query| query.len()).max().unwrap_or_default();
+    let width = queries
+        .iter()
+        .map(|query| query.len())
+        .max()
+        .unwrap_or_default();
     for query in queries {
-        let rejected = |message| CliError::failed_with(ErrorCode::DeviceRefused, message, "nothing was sent");
-        let response = connection.send(ProbeRequest::Line(query)).await?.map_err(rejected)?.concat();
+        let rejected =
+            |message| CliError::failed_with(ErrorCode::DeviceRefused, message, "nothing was sent");
+        let response = connection
+            .send(ProbeRequest::Line(query))
+            .await?
+            .map_err(rejected)?
+            .concat();
         if output.json {
-            output.json(&json!({ "question": query, "answer": response }), JsonLayout::Line)?;
+            output.json(
+                &json!({ "question": query, "answer": response }),
+                JsonLayout::Line,
+            )?;
         } else {
             output.line(format!("{query:width$}  {}", escape_control(&response)))?;
         }

@@ -1,4 +1,5 @@
-//! Probes a configured device through the node that owns it, because a second connection could disconnect that node.
+//! Probes a configured device through the node that owns it, because a second connection could
+//! disconnect that node.
 
 use super::{ProbeArgs, ProbeRequest, ProbeResponse, usage_error};
 use crate::client::failure::{Failure, FailureKind};
@@ -16,27 +17,49 @@ pub(super) struct OwnerConnection<'a> {
 }
 
 impl<'a> OwnerConnection<'a> {
-    /// Looks up the address in the site. Returns `None` if no device is configured there. Also returns `None` if there is no site yet,
-    /// meaning that no node was specified and none runs on this host.
+    /// Looks up the address in the site. Returns `None` if no device is configured there. Also
+    /// returns `None` if there is no site yet, meaning that no node was specified and none runs on
+    /// this host.
     ///
     /// # Errors
-    /// Fails if the site does not respond, or if the device is configured and cannot be probed with these options.
+    /// Fails if the site does not respond, or if the device is configured and cannot be probed with
+    /// these options.
     pub(super) async fn find(args: &'a ProbeArgs) -> Result<Option<Self>, CliError> {
         if args.direct {
             return Ok(None);
         }
-        let connection = Self { args, client: Client::new(&args.client)? };
+        let connection = Self {
+            args,
+            client: Client::new(&args.client)?,
+        };
         let address = &args.address.host_port;
-        let v1::ProbeDeviceResponse { device, driver, owner, .. } = match connection.call("", Retry::Idempotent).await {
+        let v1::ProbeDeviceResponse {
+            device,
+            driver,
+            owner,
+            ..
+        } = match connection.call("", Retry::Idempotent).await {
             Ok(found) if found.device.is_empty() => return Ok(None),
             Ok(found) => found,
-            Err(failure) if failure.kind == FailureKind::Unreachable && args.client.endpoint == [ENDPOINT_DEFAULT] => {
-                note("no node runs on this host, so the device is probed directly; if a site controls it, specify a node with --endpoint");
+            Err(failure)
+                if failure.kind == FailureKind::Unreachable
+                    && args.client.endpoint == [ENDPOINT_DEFAULT] =>
+            {
+                note(
+                    "no node runs on this host, so the device is probed directly; if a site controls it, specify a node with --endpoint",
+                );
                 return Ok(None);
             }
             Err(failure) => {
-                let message = format!("cannot determine whether {address} is a configured device: {}", failure.error.message);
-                return Err(CliError::failed_with(ErrorCode::NodeUnreachable, message, "specify another node, or pass --direct"));
+                let message = format!(
+                    "cannot determine whether {address} is a configured device: {}",
+                    failure.error.message
+                );
+                return Err(CliError::failed_with(
+                    ErrorCode::NodeUnreachable,
+                    message,
+                    "specify another node, or pass --direct",
+                ));
             }
         };
         if driver != args.address.driver.as_str() {
@@ -46,10 +69,17 @@ impl<'a> OwnerConnection<'a> {
             ));
         }
         if args.limits {
-            let message = format!("{address} is configured as {device}, and --limits would disturb its owner");
-            return Err(usage_error(message, "remove the device from the site configuration during the test"));
+            let message = format!(
+                "{address} is configured as {device}, and --limits would disturb its owner"
+            );
+            return Err(usage_error(
+                message,
+                "remove the device from the site configuration during the test",
+            ));
         }
-        note(format!("{address} is configured as {device}: probing through its owner {owner}"));
+        note(format!(
+            "{address} is configured as {device}: probing through its owner {owner}"
+        ));
         Ok(Some(connection))
     }
 
@@ -59,19 +89,35 @@ impl<'a> OwnerConnection<'a> {
             ProbeRequest::Registers(span) => format!("{}+{}", span.first, span.count),
             ProbeRequest::Line(line) => line.to_owned(),
         };
-        // Send it at most once. Otherwise, a slow device would cause the request to go to every node.
+        // Send it at most once. Otherwise, a slow device would cause the request to go to every
+        // node.
         match self.call(&request, Retry::AtMostOnce).await {
             Ok(response) => Ok(Ok(response.answers)),
-            Err(failure) if failure.error.code == ErrorCode::DeviceRefused.to_string() => Ok(Err(failure.error.message)),
+            Err(failure) if failure.error.code == ErrorCode::DeviceRefused.to_string() => {
+                Ok(Err(failure.error.message))
+            }
             Err(failure) => Err(failure.into()),
         }
     }
 
     async fn call(&self, question: &str, retry: Retry) -> Result<v1::ProbeDeviceResponse, Failure> {
-        let (address, unit) = (self.args.address.host_port.clone(), self.args.unit.map(u32::from));
-        let request = v1::ProbeDeviceRequest { address, unit, question: question.to_owned(), passed_on: false };
+        let (address, unit) = (
+            self.args.address.host_port.clone(),
+            self.args.unit.map(u32::from),
+        );
+        let request = v1::ProbeDeviceRequest {
+            address,
+            unit,
+            question: question.to_owned(),
+            passed_on: false,
+        };
         self.client
-            .call(retry, async |channel, _| Ok(DeviceServiceClient::new(channel).probe_device(request.clone()).await?.into_inner()))
+            .call(retry, async |channel, _| {
+                Ok(DeviceServiceClient::new(channel)
+                    .probe_device(request.clone())
+                    .await?
+                    .into_inner())
+            })
             .await
     }
 }

@@ -47,11 +47,23 @@ pub(in crate::commands::site) fn login(
     password: Option<&Path>,
 ) -> Result<Login, CliError> {
     if let (Some(user), None) = (&options.user, password) {
-        return Err(usage_error(format!("the password of the user {user} is missing"), "pass --password-file"));
+        return Err(usage_error(
+            format!("the password of the user {user} is missing"),
+            "pass --password-file",
+        ));
     }
-    let certificate = certificate.map(|file| read_secret_file("--certificate", file)).transpose()?;
-    let password = password.map(|file| read_secret_file("--password-file", file)).transpose()?.unwrap_or_default();
-    Ok(Login { options, certificate, password })
+    let certificate = certificate
+        .map(|file| read_secret_file("--certificate", file))
+        .transpose()?;
+    let password = password
+        .map(|file| read_secret_file("--password-file", file))
+        .transpose()?
+        .unwrap_or_default();
+    Ok(Login {
+        options,
+        certificate,
+        password,
+    })
 }
 
 /// Returns the function that shows the progress of a long browse.
@@ -65,18 +77,37 @@ pub(in crate::commands::site) fn progress() -> Box<dyn Fn(usize) + Send + Sync> 
 }
 
 /// Lists a server's variables, and reports those that cannot be tags on standard error.
-pub(in crate::commands::site) async fn browse(request: &BrowseRequest) -> Result<Catalog, CliError> {
+pub(in crate::commands::site) async fn browse(
+    request: &BrowseRequest,
+) -> Result<Catalog, CliError> {
     note(format!("reading from {}", request.link.address));
     let catalog = labkeeper_drivers::browse(request).await;
     let catalog = catalog.map_err(|error| {
         let text = error.to_string();
-        driver_error(&error, text.rsplit_once("; ").map_or("check the address, and that the server is running", |(_, remedy)| remedy))
+        driver_error(
+            &error,
+            text.rsplit_once("; ").map_or(
+                "check the address, and that the server is running",
+                |(_, remedy)| remedy,
+            ),
+        )
     })?;
-    catalog.skipped.iter().for_each(|(name, reason)| note(escape_control(&format!("warning: {name} is skipped: {reason}"))));
-    catalog.warnings.iter().for_each(|(name, text)| note(escape_control(&format!("warning: {name}: {text}"))));
+    catalog.skipped.iter().for_each(|(name, reason)| {
+        note(escape_control(&format!(
+            "warning: {name} is skipped: {reason}"
+        )))
+    });
+    catalog
+        .warnings
+        .iter()
+        .for_each(|(name, text)| note(escape_control(&format!("warning: {name}: {text}"))));
     if catalog.variables.is_empty() && catalog.keys.is_empty() {
         let message = format!("{} has none of these variables", request.link.address);
-        return Err(CliError::failed_with(ErrorCode::DeviceConfiguration, message, "check the names and the address"));
+        return Err(CliError::failed_with(
+            ErrorCode::DeviceConfiguration,
+            message,
+            "check the names and the address",
+        ));
     }
     Ok(catalog)
 }
@@ -90,48 +121,133 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
             "use a form such as epics://ioc1 BL:E BL:E.RBV",
         ));
     }
-    let options = ServerOptions { user: args.user.clone(), ..ServerOptions::default() };
-    let login = login(options, args.certificate.as_deref(), args.password_file.as_deref())?;
-    let catalog =
-        browse(&BrowseRequest { driver, link: args.link(), names: args.what.clone(), wait: args.wait, login, progress: progress() })
-            .await?;
+    let options = ServerOptions {
+        user: args.user.clone(),
+        ..ServerOptions::default()
+    };
+    let login = login(
+        options,
+        args.certificate.as_deref(),
+        args.password_file.as_deref(),
+    )?;
+    let catalog = browse(&BrowseRequest {
+        driver,
+        link: args.link(),
+        names: args.what.clone(),
+        wait: args.wait,
+        login,
+        progress: progress(),
+    })
+    .await?;
     let variables: Vec<VariableJson<'_>> = catalog.variables.iter().map(describe).collect();
     if args.client.json {
-        let device = catalog.keys.iter().map(|(key, value)| (*key, value.as_str())).collect();
-        let skipped = catalog.skipped.iter().map(|(name, reason)| (name.as_str(), reason.as_str())).collect();
-        return args.output().json(&CatalogJson { device, variables, skipped }, JsonLayout::Document);
+        let device = catalog
+            .keys
+            .iter()
+            .map(|(key, value)| (*key, value.as_str()))
+            .collect();
+        let skipped = catalog
+            .skipped
+            .iter()
+            .map(|(name, reason)| (name.as_str(), reason.as_str()))
+            .collect();
+        return args.output().json(
+            &CatalogJson {
+                device,
+                variables,
+                skipped,
+            },
+            JsonLayout::Document,
+        );
     }
-    catalog.keys.iter().try_for_each(|(key, value)| args.output().line(format!("{key} = {value:?}")))?;
+    catalog
+        .keys
+        .iter()
+        .try_for_each(|(key, value)| args.output().line(format!("{key} = {value:?}")))?;
     let cells = |variable: &VariableJson<'_>| {
-        let VariableJson { name, r#type, access, unit, limits, value, quality, why } = variable;
-        let limits = limits.map(|[min, max]| format!("{min} to {max}")).unwrap_or_default();
-        let quality = if why.is_empty() { (*quality).to_owned() } else { format!("{quality}: {why}") };
-        [name.as_str(), r#type, access, value, unit, &limits, &quality].map(escape_control).into()
+        let VariableJson {
+            name,
+            r#type,
+            access,
+            unit,
+            limits,
+            value,
+            quality,
+            why,
+        } = variable;
+        let limits = limits
+            .map(|[min, max]| format!("{min} to {max}"))
+            .unwrap_or_default();
+        let quality = if why.is_empty() {
+            (*quality).to_owned()
+        } else {
+            format!("{quality}: {why}")
+        };
+        [
+            name.as_str(),
+            r#type,
+            access,
+            value,
+            unit,
+            &limits,
+            &quality,
+        ]
+        .map(escape_control)
+        .into()
     };
-    let header = row(["NAME", "TYPE", "ACCESS", "VALUE", "UNIT", "LIMITS", "QUALITY"]);
+    let header = row([
+        "NAME", "TYPE", "ACCESS", "VALUE", "UNIT", "LIMITS", "QUALITY",
+    ]);
     if variables.is_empty() {
         Ok(())
     } else {
-        args.output().table(&std::iter::once(header).chain(variables.iter().map(cells)).collect::<Vec<_>>())
+        args.output().table(
+            &std::iter::once(header)
+                .chain(variables.iter().map(cells))
+                .collect::<Vec<_>>(),
+        )
     }
 }
 
 fn describe(Variable { tag, reading, .. }: &Variable) -> VariableJson<'_> {
-    let text = |value: &Value| tag.labels.label(value).map_or_else(|| value.to_string(), |label| format!("{value} ({label})"));
+    let text = |value: &Value| {
+        tag.labels
+            .label(value)
+            .map_or_else(|| value.to_string(), |label| format!("{value} ({label})"))
+    };
     let (value, quality, why) = match reading {
         None => (String::new(), "", ""),
-        Some(Reading::Value(value) | Reading::Timestamped(value, _) | Reading::UnknownAge(value)) => {
-            (text(value), Quality::Good.as_str(), "")
-        }
+        Some(
+            Reading::Value(value) | Reading::Timestamped(value, _) | Reading::UnknownAge(value),
+        ) => (text(value), Quality::Good.as_str(), ""),
         Some(Reading::Array(array)) => (array.summary(), Quality::Good.as_str(), ""),
-        Some(Reading::Bad(reason, why)) => (String::new(), Quality::Bad(*reason).as_str(), why.as_str()),
-        Some(Reading::Degraded { value, quality, message, .. }) => {
-            (value.as_ref().map(text).unwrap_or_default(), quality.as_str(), message.as_str())
+        Some(Reading::Bad(reason, why)) => {
+            (String::new(), Quality::Bad(*reason).as_str(), why.as_str())
         }
+        Some(Reading::Degraded {
+            value,
+            quality,
+            message,
+            ..
+        }) => (
+            value.as_ref().map(text).unwrap_or_default(),
+            quality.as_str(),
+            message.as_str(),
+        ),
     };
     VariableJson {
-        name: format!("{}{}", tag.source, tag.source.variable().and_then(|source| source.json.as_deref()).unwrap_or_default()),
-        r#type: tag.array.as_ref().map_or_else(|| tag.value_type.to_string(), |array| array.type_name()),
+        name: format!(
+            "{}{}",
+            tag.source,
+            tag.source
+                .variable()
+                .and_then(|source| source.json.as_deref())
+                .unwrap_or_default()
+        ),
+        r#type: tag
+            .array
+            .as_ref()
+            .map_or_else(|| tag.value_type.to_string(), |array| array.type_name()),
         access: match tag.access {
             _ if tag.action.is_some() => "action",
             Access::Read => "r",

@@ -51,17 +51,44 @@ struct EntryJson {
 /// # Errors
 /// Fails if no node responds.
 pub(super) async fn run(args: JournalArgs) -> Result<(), CliError> {
-    let request = v1::ListAlarmJournalRequest { limit: args.limit, alarm: args.alarm.unwrap_or_default(), before: args.before };
+    let request = v1::ListAlarmJournalRequest {
+        limit: args.limit,
+        alarm: args.alarm.unwrap_or_default(),
+        before: args.before,
+    };
     let response = Client::new(&args.client)?
-        .call(Retry::Idempotent, async |channel, _| service(channel).list_alarm_journal(request.clone()).await.map(Response::into_inner))
+        .call(Retry::Idempotent, async |channel, _| {
+            service(channel)
+                .list_alarm_journal(request.clone())
+                .await
+                .map(Response::into_inner)
+        })
         .await?;
-    let entries = response.entries.into_iter().map(EntryJson::try_from).collect::<Result<Vec<_>, _>>()?;
-    let output = Output { json: args.client.json };
+    let entries = response
+        .entries
+        .into_iter()
+        .map(EntryJson::try_from)
+        .collect::<Result<Vec<_>, _>>()?;
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
         return output.json(&entries, JsonLayout::Document);
     }
-    let header = row(["NUMBER", "TIME", "TRANSITION", "ALARM", "STATE", "BY", "TEXT"]);
-    output.table(&std::iter::once(header).chain(entries.iter().map(EntryJson::row)).collect::<Vec<_>>())
+    let header = row([
+        "NUMBER",
+        "TIME",
+        "TRANSITION",
+        "ALARM",
+        "STATE",
+        "BY",
+        "TEXT",
+    ]);
+    output.table(
+        &std::iter::once(header)
+            .chain(entries.iter().map(EntryJson::row))
+            .collect::<Vec<_>>(),
+    )
 }
 
 impl TryFrom<v1::AlarmJournalEntry> for EntryJson {
@@ -89,6 +116,14 @@ impl TryFrom<v1::AlarmJournalEntry> for EntryJson {
 impl EntryJson {
     fn row(&self) -> Vec<String> {
         let event = format!("{}#{}", self.alarm, self.occurrence);
-        row([&self.number.to_string(), &time_for_display(&self.time), &self.transition, &event, &self.state, &self.by, &self.text])
+        row([
+            &self.number.to_string(),
+            &time_for_display(&self.time),
+            &self.transition,
+            &event,
+            &self.state,
+            &self.by,
+            &self.text,
+        ])
     }
 }

@@ -88,7 +88,10 @@ pub(super) struct FloodJson {
 impl FloodJson {
     /// Describes the flood in one line.
     pub(super) fn describe(&self) -> String {
-        format!("flood in {} since {}: {} alarms, first {}", self.area, self.began, self.alarms, self.first_out)
+        format!(
+            "flood in {} since {}: {} alarms, first {}",
+            self.area, self.began, self.alarms, self.first_out
+        )
     }
 }
 
@@ -101,7 +104,9 @@ impl TryFrom<v1::AlarmStatus> for AlarmJson {
     type Error = CliError;
     fn try_from(wire: v1::AlarmStatus) -> Result<Self, CliError> {
         let reading = value_opt(wire.value).map_err(|error| bad_response(&error))?;
-        let shown = reading.as_ref().map_or(String::new(), |reading| format!("{} {}", value::to_text(Some(reading)), wire.unit));
+        let shown = reading.as_ref().map_or(String::new(), |reading| {
+            format!("{} {}", value::to_text(Some(reading)), wire.unit)
+        });
         let shown = value::label_or(&wire.label, &shown);
         let non_empty = |text: String| (!text.is_empty()).then_some(text);
         let out_of_service = |out_of_service: v1::AlarmOutOfService| OutOfServiceJson {
@@ -159,7 +164,13 @@ impl From<v1::FloodStatus> for FloodJson {
     fn from(wire: v1::FloodStatus) -> Self {
         let began = time(wire.began_unix_ns);
         let ended = wire.ended_unix_ns.map(time);
-        Self { area: wire.area, began, ended, first_out: wire.first_out, alarms: wire.alarms }
+        Self {
+            area: wire.area,
+            began,
+            ended,
+            first_out: wire.first_out,
+            alarms: wire.alarms,
+        }
     }
 }
 
@@ -168,7 +179,11 @@ impl TryFrom<v1::ListAlarmsResponse> for ListJson {
     fn try_from(wire: v1::ListAlarmsResponse) -> Result<Self, CliError> {
         Ok(Self {
             log_index: wire.log_index,
-            alarms: wire.alarms.into_iter().map(AlarmJson::try_from).collect::<Result<_, _>>()?,
+            alarms: wire
+                .alarms
+                .into_iter()
+                .map(AlarmJson::try_from)
+                .collect::<Result<_, _>>()?,
             floods: wire.floods.into_iter().map(Into::into).collect(),
         })
     }

@@ -1,8 +1,8 @@
 //! `labkeeper alarms`: lists and watches alarms, and performs operator actions on them.
 //!
-//! An alarm is identified by its path. An event is identified by the path and an occurrence number (`cryo/chiller-1/temperature/high#3`),
-//! so an acknowledgement refers to exactly the occurrence that the operator saw. The output is text or JSON. The nodes decide which actions
-//! are allowed.
+//! An alarm is identified by its path. An event is identified by the path and an occurrence number
+//! (`cryo/chiller-1/temperature/high#3`), so an acknowledgement refers to exactly the occurrence
+//! that the operator saw. The output is text or JSON. The nodes decide which actions are allowed.
 
 mod journal;
 mod json;
@@ -76,18 +76,37 @@ pub(crate) async fn run(args: AlarmsArgs) -> Result<(), CliError> {
         Some(AlarmsCommand::Show(args)) => show::run(args).await,
         Some(AlarmsCommand::Ack(args)) => operations::acknowledge(args).await,
         Some(AlarmsCommand::Shelve(args)) => operations::shelve(args).await,
-        Some(AlarmsCommand::Unshelve(args)) => operations::run_simple(operations::SimpleAlarmOp::Unshelve, args).await,
-        Some(AlarmsCommand::Oos(args)) => operations::run_simple(operations::SimpleAlarmOp::OutOfService, args).await,
-        Some(AlarmsCommand::Rts(args)) => operations::run_simple(operations::SimpleAlarmOp::ReturnToService, args).await,
-        Some(AlarmsCommand::Reset(args)) => operations::run_simple(operations::SimpleAlarmOp::Reset, args).await,
-        Some(AlarmsCommand::Comment(args)) => operations::run_simple(operations::SimpleAlarmOp::Comment, args).await,
+        Some(AlarmsCommand::Unshelve(args)) => {
+            operations::run_simple(operations::SimpleAlarmOp::Unshelve, args).await
+        }
+        Some(AlarmsCommand::Oos(args)) => {
+            operations::run_simple(operations::SimpleAlarmOp::OutOfService, args).await
+        }
+        Some(AlarmsCommand::Rts(args)) => {
+            operations::run_simple(operations::SimpleAlarmOp::ReturnToService, args).await
+        }
+        Some(AlarmsCommand::Reset(args)) => {
+            operations::run_simple(operations::SimpleAlarmOp::Reset, args).await
+        }
+        Some(AlarmsCommand::Comment(args)) => {
+            operations::run_simple(operations::SimpleAlarmOp::Comment, args).await
+        }
         Some(AlarmsCommand::Journal(args)) => journal::run(args).await,
     }
 }
 
 async fn list(args: &ListArgs) -> Result<(), CliError> {
-    let response = fetch(&Client::new(&args.client)?, v1::ListAlarmsRequest { all: args.all, ..Default::default() }).await?;
-    let output = Output { json: args.client.json };
+    let response = fetch(
+        &Client::new(&args.client)?,
+        v1::ListAlarmsRequest {
+            all: args.all,
+            ..Default::default()
+        },
+    )
+    .await?;
+    let output = Output {
+        json: args.client.json,
+    };
     let list = json::ListJson::try_from(response)?;
     if output.json {
         return output.json(&list, JsonLayout::Document);
@@ -95,15 +114,27 @@ async fn list(args: &ListArgs) -> Result<(), CliError> {
     for flood in list.floods.iter().filter(|flood| flood.ended.is_none()) {
         output.line(flood.describe())?;
     }
-    if list.alarms.is_empty() { output.line("no alarms need attention") } else { output.table(&show::rows(&list.alarms)) }
+    if list.alarms.is_empty() {
+        output.line("no alarms need attention")
+    } else {
+        output.table(&show::rows(&list.alarms))
+    }
 }
 
 /// Fetches all pages, and sorts the alarms with the most urgent first.
-pub(crate) async fn fetch(client: &Client, mut request: v1::ListAlarmsRequest) -> Result<v1::ListAlarmsResponse, CliError> {
+pub(crate) async fn fetch(
+    client: &Client,
+    mut request: v1::ListAlarmsRequest,
+) -> Result<v1::ListAlarmsResponse, CliError> {
     request.page_size = PAGE_SIZE;
     let mut alarms = vec![];
     loop {
-        let call = async |channel, _| service(channel).list_alarms(request.clone()).await.map(Response::into_inner);
+        let call = async |channel, _| {
+            service(channel)
+                .list_alarms(request.clone())
+                .await
+                .map(Response::into_inner)
+        };
         let mut response = client.call(Retry::Idempotent, call).await?;
         alarms.append(&mut response.alarms);
         if response.next_page_token.is_empty() {

@@ -1,4 +1,5 @@
-//! The operator actions on alarms. Each request is idempotent, so it can be retried if its outcome is unknown.
+//! The operator actions on alarms. Each request is idempotent, so it can be retried if its outcome
+//! is unknown.
 
 use super::json::AlarmJson;
 use super::{service, show};
@@ -14,7 +15,8 @@ use tonic::Response;
 /// Arguments of `ack`.
 #[derive(Debug, clap::Args)]
 pub(super) struct AckArgs {
-    /// Occurrence to acknowledge, as shown by `labkeeper alarms`: segment/device/tag/alarm#occurrence
+    /// Occurrence to acknowledge, as shown by `labkeeper alarms`:
+    /// segment/device/tag/alarm#occurrence
     event: String,
     /// Comment; some alarms require one
     #[arg(long, default_value = "")]
@@ -70,9 +72,20 @@ pub(super) enum SimpleAlarmOp {
 pub(super) async fn acknowledge(args: AckArgs) -> Result<(), CliError> {
     let (alarm, occurrence) = parse_event(&args.event)?;
     let actor = args.client.actor();
-    let request = v1::AcknowledgeAlarmRequest { alarm, occurrence, actor, comment: args.comment, id: new_id() };
+    let request = v1::AcknowledgeAlarmRequest {
+        alarm,
+        occurrence,
+        actor,
+        comment: args.comment,
+        id: new_id(),
+    };
     let response = Client::new(&args.client)?
-        .call(Retry::Idempotent, async |channel, _| service(channel).acknowledge_alarm(request.clone()).await.map(Response::into_inner))
+        .call(Retry::Idempotent, async |channel, _| {
+            service(channel)
+                .acknowledge_alarm(request.clone())
+                .await
+                .map(Response::into_inner)
+        })
         .await?;
     print(args.client.json, response)
 }
@@ -85,13 +98,28 @@ pub(super) async fn shelve(args: ShelveArgs) -> Result<(), CliError> {
     // Send an absolute time instead of a duration, so that a retry is the same request.
     let client = Client::new(&args.client)?;
     let until_unix_ns = match args.time {
-        Some(time) => Some(crate::commands::cluster::site_time::after(&client, time).await.0),
+        Some(time) => Some(
+            crate::commands::cluster::site_time::after(&client, time)
+                .await
+                .0,
+        ),
         None => None,
     };
     let actor = args.client.actor();
-    let request = v1::ShelveAlarmRequest { alarm: args.alarm, until_unix_ns, actor, reason: args.reason, id: new_id() };
+    let request = v1::ShelveAlarmRequest {
+        alarm: args.alarm,
+        until_unix_ns,
+        actor,
+        reason: args.reason,
+        id: new_id(),
+    };
     let response = client
-        .call(Retry::Idempotent, async |channel, _| service(channel).shelve_alarm(request.clone()).await.map(Response::into_inner))
+        .call(Retry::Idempotent, async |channel, _| {
+            service(channel)
+                .shelve_alarm(request.clone())
+                .await
+                .map(Response::into_inner)
+        })
         .await?;
     print(args.client.json, response)
 }
@@ -102,7 +130,12 @@ pub(super) async fn shelve(args: ShelveArgs) -> Result<(), CliError> {
 /// Fails if the cluster rejects the request or no node responds.
 pub(super) async fn run_simple(op: SimpleAlarmOp, args: SimpleOpArgs) -> Result<(), CliError> {
     let actor = args.client.actor();
-    let request = v1::AlarmDeedRequest { alarm: args.alarm, actor, reason: args.reason, id: new_id() };
+    let request = v1::AlarmDeedRequest {
+        alarm: args.alarm,
+        actor,
+        reason: args.reason,
+        id: new_id(),
+    };
     let response = Client::new(&args.client)?
         .call(Retry::Idempotent, async |channel, _| {
             let mut service = service(channel);
@@ -122,10 +155,16 @@ pub(super) async fn run_simple(op: SimpleAlarmOp, args: SimpleOpArgs) -> Result<
 
 /// Splits an event name into the alarm and the occurrence number.
 fn parse_event(text: &str) -> Result<(String, u64), CliError> {
-    let parts = text.rsplit_once('#').and_then(|(alarm, occurrence)| Some((alarm.to_owned(), occurrence.parse().ok()?)));
+    let parts = text
+        .rsplit_once('#')
+        .and_then(|(alarm, occurrence)| Some((alarm.to_owned(), occurrence.parse().ok()?)));
     parts.ok_or_else(|| {
         let message = format!("{text:?} has no occurrence number");
-        CliError::usage(ErrorCode::BadRequest, message, "copy it from `labkeeper alarms`, for example 'cryo/chiller-1/temperature/high#3'")
+        CliError::usage(
+            ErrorCode::BadRequest,
+            message,
+            "copy it from `labkeeper alarms`, for example 'cryo/chiller-1/temperature/high#3'",
+        )
     })
 }
 
@@ -143,7 +182,9 @@ fn print(json: bool, response: v1::AlarmDeedResponse) -> Result<(), CliError> {
     if output.json {
         return output.json(&alarm, JsonLayout::Document);
     }
-    columns(&[show::cells(&alarm)]).iter().try_for_each(|line| output.line(line))
+    columns(&[show::cells(&alarm)])
+        .iter()
+        .try_for_each(|line| output.line(line))
 }
 
 #[cfg(test)]
@@ -152,7 +193,10 @@ mod tests {
 
     #[test]
     fn event_name_requires_an_occurrence_number() {
-        assert_eq!(parse_event("cryo/a/t/high#12").ok(), Some(("cryo/a/t/high".to_owned(), 12)));
+        assert_eq!(
+            parse_event("cryo/a/t/high#12").ok(),
+            Some(("cryo/a/t/high".to_owned(), 12))
+        );
         for bad in ["cryo/a/t/high", "cryo/a/t/high#", "cryo/a/t/high#x", "#"] {
             let error = parse_event(bad).expect_err(bad).to_string();
             assert!(error.contains("has no occurrence number"), "{error}");

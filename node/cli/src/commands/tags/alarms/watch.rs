@@ -1,5 +1,5 @@
-//! `labkeeper alarms watch`: prints alarm changes until interrupted. A broken stream is reopened at any node. It then starts with a full
-//! snapshot, of which only the differences are printed.
+//! `labkeeper alarms watch`: prints alarm changes until interrupted. A broken stream is reopened at
+//! any node. It then starts with a full snapshot, of which only the differences are printed.
 
 use super::json::AlarmJson;
 use super::{service, show};
@@ -29,7 +29,9 @@ pub(super) struct WatchArgs {
 /// Fails if no node responds at the start, or if no node responds for 30 s after the stream breaks.
 pub(super) async fn run(args: WatchArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     let mut known = BTreeMap::new();
     let mut stream = open(&client).await?;
     let mut messages_left = args.count.unwrap_or(u64::MAX);
@@ -38,7 +40,10 @@ pub(super) async fn run(args: WatchArgs) -> Result<(), CliError> {
         match stream.message().await {
             Ok(Some(message)) if message.more => partial = append_part(partial, message),
             Ok(Some(message)) => {
-                for change in merge(&mut known, append_part(std::mem::take(&mut partial), message))? {
+                for change in merge(
+                    &mut known,
+                    append_part(std::mem::take(&mut partial), message),
+                )? {
                     print(output, &change)?;
                 }
                 messages_left -= 1;
@@ -54,7 +59,14 @@ pub(super) async fn run(args: WatchArgs) -> Result<(), CliError> {
 
 async fn open(client: &Client) -> Result<Streaming<v1::WatchAlarmsResponse>, Failure> {
     let request = v1::WatchAlarmsRequest { all: false };
-    client.call(Retry::Idempotent, async |channel, _| service(channel).watch_alarms(request).await.map(Response::into_inner)).await
+    client
+        .call(Retry::Idempotent, async |channel, _| {
+            service(channel)
+                .watch_alarms(request)
+                .await
+                .map(Response::into_inner)
+        })
+        .await
 }
 
 /// A change to print.
@@ -65,21 +77,37 @@ enum AlarmChange {
 }
 
 /// Appends the next part to a multi-part message.
-fn append_part(mut partial: v1::WatchAlarmsResponse, next: v1::WatchAlarmsResponse) -> v1::WatchAlarmsResponse {
+fn append_part(
+    mut partial: v1::WatchAlarmsResponse,
+    next: v1::WatchAlarmsResponse,
+) -> v1::WatchAlarmsResponse {
     partial.snapshot |= next.snapshot;
     partial.alarms.extend(next.alarms);
     partial.removed.extend(next.removed);
     partial
 }
 
-/// Applies a message and returns the changes. An alarm that is missing from a snapshot has returned to normal.
-fn merge(known: &mut BTreeMap<String, AlarmJson>, message: v1::WatchAlarmsResponse) -> Result<Vec<AlarmChange>, CliError> {
+/// Applies a message and returns the changes. An alarm that is missing from a snapshot has returned
+/// to normal.
+fn merge(
+    known: &mut BTreeMap<String, AlarmJson>,
+    message: v1::WatchAlarmsResponse,
+) -> Result<Vec<AlarmChange>, CliError> {
     let mut changes = vec![];
     let mut cleared = message.removed;
-    let alarms = message.alarms.into_iter().map(AlarmJson::try_from).collect::<Result<Vec<_>, _>>()?;
+    let alarms = message
+        .alarms
+        .into_iter()
+        .map(AlarmJson::try_from)
+        .collect::<Result<Vec<_>, _>>()?;
     if message.snapshot {
         let in_snapshot: BTreeSet<&str> = alarms.iter().map(|alarm| alarm.alarm.as_str()).collect();
-        cleared.extend(known.keys().filter(|alarm| !in_snapshot.contains(alarm.as_str())).cloned());
+        cleared.extend(
+            known
+                .keys()
+                .filter(|alarm| !in_snapshot.contains(alarm.as_str()))
+                .cloned(),
+        );
     }
     for alarm in alarms {
         let has_changed = known.get(&alarm.alarm) != Some(&alarm);
@@ -88,15 +116,25 @@ fn merge(known: &mut BTreeMap<String, AlarmJson>, message: v1::WatchAlarmsRespon
             changes.push(AlarmChange::Alarm(Box::new(alarm)));
         }
     }
-    changes.extend(cleared.into_iter().filter(|alarm| known.remove(alarm).is_some()).map(AlarmChange::Cleared));
+    changes.extend(
+        cleared
+            .into_iter()
+            .filter(|alarm| known.remove(alarm).is_some())
+            .map(AlarmChange::Cleared),
+    );
     Ok(changes)
 }
 
 fn print(output: Output, change: &AlarmChange) -> Result<(), CliError> {
     match change {
         AlarmChange::Alarm(alarm) if output.json => output.json(alarm, JsonLayout::Line),
-        AlarmChange::Cleared(alarm) if output.json => output.json(&json!({ "alarm": alarm, "state": "normal" }), JsonLayout::Line),
-        AlarmChange::Alarm(alarm) => columns(&[show::cells(alarm)]).iter().try_for_each(|line| output.line(line)),
+        AlarmChange::Cleared(alarm) if output.json => output.json(
+            &json!({ "alarm": alarm, "state": "normal" }),
+            JsonLayout::Line,
+        ),
+        AlarmChange::Alarm(alarm) => columns(&[show::cells(alarm)])
+            .iter()
+            .try_for_each(|line| output.line(line)),
         AlarmChange::Cleared(alarm) => output.line(format!("{alarm}  returned to normal")),
     }
 }
@@ -107,27 +145,76 @@ mod tests {
     use show::tests::sample_alarm;
 
     fn message(snapshot: bool, alarms: Vec<v1::AlarmStatus>) -> v1::WatchAlarmsResponse {
-        v1::WatchAlarmsResponse { snapshot, alarms, ..v1::WatchAlarmsResponse::default() }
+        v1::WatchAlarmsResponse {
+            snapshot,
+            alarms,
+            ..v1::WatchAlarmsResponse::default()
+        }
     }
 
     #[test]
     fn only_changes_are_shown_and_a_snapshot_clears_missing_alarms() {
         let mut known = BTreeMap::new();
-        assert_eq!(merge(&mut known, message(true, vec![sample_alarm()])).expect("a merge").len(), 1);
-        assert_eq!(merge(&mut known, message(true, vec![sample_alarm()])).expect("a merge"), [], "the same snapshot after a reconnect");
-        let acknowledged_alarm = v1::AlarmStatus { acknowledged: true, ..sample_alarm() };
-        assert_eq!(merge(&mut known, message(false, vec![acknowledged_alarm])).expect("a merge").len(), 1);
-        assert_eq!(merge(&mut known, message(true, vec![])).expect("a merge"), [AlarmChange::Cleared(sample_alarm().alarm)]);
-        let removed = v1::WatchAlarmsResponse { removed: vec![sample_alarm().alarm], ..v1::WatchAlarmsResponse::default() };
-        assert_eq!(merge(&mut known, removed).expect("a merge"), [], "already cleared");
+        assert_eq!(
+            merge(&mut known, message(true, vec![sample_alarm()]))
+                .expect("a merge")
+                .len(),
+            1
+        );
+        assert_eq!(
+            merge(&mut known, message(true, vec![sample_alarm()])).expect("a merge"),
+            [],
+            "the same snapshot after a reconnect"
+        );
+        let acknowledged_alarm = v1::AlarmStatus {
+            acknowledged: true,
+            ..sample_alarm()
+        };
+        assert_eq!(
+            merge(&mut known, message(false, vec![acknowledged_alarm]))
+                .expect("a merge")
+                .len(),
+            1
+        );
+        assert_eq!(
+            merge(&mut known, message(true, vec![])).expect("a merge"),
+            [AlarmChange::Cleared(sample_alarm().alarm)]
+        );
+        let removed = v1::WatchAlarmsResponse {
+            removed: vec![sample_alarm().alarm],
+            ..v1::WatchAlarmsResponse::default()
+        };
+        assert_eq!(
+            merge(&mut known, removed).expect("a merge"),
+            [],
+            "already cleared"
+        );
     }
 
     #[test]
     fn multi_part_snapshot_is_merged_as_one() {
-        let other = v1::AlarmStatus { alarm: "cryo/bank/other/high".into(), ..sample_alarm() };
+        let other = v1::AlarmStatus {
+            alarm: "cryo/bank/other/high".into(),
+            ..sample_alarm()
+        };
         let mut known = BTreeMap::new();
-        assert_eq!(merge(&mut known, message(true, vec![sample_alarm(), other.clone()])).expect("a merge").len(), 2);
-        let whole = append_part(message(true, vec![sample_alarm()]), message(false, vec![other]));
-        assert_eq!(merge(&mut known, whole).expect("a merge"), [], "an alarm in the second part is not cleared");
+        assert_eq!(
+            merge(
+                &mut known,
+                message(true, vec![sample_alarm(), other.clone()])
+            )
+            .expect("a merge")
+            .len(),
+            2
+        );
+        let whole = append_part(
+            message(true, vec![sample_alarm()]),
+            message(false, vec![other]),
+        );
+        assert_eq!(
+            merge(&mut known, whole).expect("a merge"),
+            [],
+            "an alarm in the second part is not cleared"
+        );
     }
 }

@@ -44,11 +44,28 @@ pub(super) struct LossJson {
 
 impl ControlJson {
     pub(super) fn describe(&self) -> String {
-        let Self { scope, holder, until, reason, .. } = self;
-        let reason_text = if reason.is_empty() { String::new() } else { format!(", reason: {reason}") };
+        let Self {
+            scope,
+            holder,
+            until,
+            reason,
+            ..
+        } = self;
+        let reason_text = if reason.is_empty() {
+            String::new()
+        } else {
+            format!(", reason: {reason}")
+        };
         let request = self.asked.as_ref().map_or_else(String::new, |request| {
-            let reason_text = if request.reason.is_empty() { String::new() } else { format!(" ({})", request.reason) };
-            format!("; {}{reason_text} has requested it and may take it from {}", request.actor, request.yields_at)
+            let reason_text = if request.reason.is_empty() {
+                String::new()
+            } else {
+                format!(" ({})", request.reason)
+            };
+            format!(
+                "; {}{reason_text} has requested it and may take it from {}",
+                request.actor, request.yields_at
+            )
         });
         format!("{holder} has control of {scope} until {until}{reason_text}{request}")
     }
@@ -56,13 +73,19 @@ impl ControlJson {
 
 impl LossJson {
     pub(super) fn describe(&self) -> String {
-        format!("{} lost control of {} at {}: it {}", self.holder, self.scope, self.at, self.how)
+        format!(
+            "{} lost control of {} at {}: it {}",
+            self.holder, self.scope, self.at, self.how
+        )
     }
 }
 
 impl From<v1::ListControlResponse> for ListJson {
     fn from(list: v1::ListControlResponse) -> Self {
-        Self { held: list.held.into_iter().map(Into::into).collect(), lost: list.lost.into_iter().map(Into::into).collect() }
+        Self {
+            held: list.held.into_iter().map(Into::into).collect(),
+            lost: list.lost.into_iter().map(Into::into).collect(),
+        }
     }
 }
 
@@ -89,7 +112,14 @@ impl From<v1::Control> for ControlJson {
 impl From<v1::ControlLoss> for LossJson {
     fn from(loss: v1::ControlLoss) -> Self {
         let by = (!loss.by.is_empty()).then_some(loss.by);
-        Self { scope: loss.scope, holder: loss.holder, client: loss.client, at: format_time(loss.at_unix_ms), how: loss.how, by }
+        Self {
+            scope: loss.scope,
+            holder: loss.holder,
+            client: loss.client,
+            at: format_time(loss.at_unix_ms),
+            how: loss.how,
+            by,
+        }
     }
 }
 
@@ -110,7 +140,12 @@ mod tests {
             since_unix_ms: 0,
             until_unix_ms: 30_000,
             hold_ms: 30_000,
-            asked: Some(v1::ControlAsked { actor: "bob".into(), reason: "my turn".into(), at_unix_ms: 1_000, yields_at_unix_ms: 31_000 }),
+            asked: Some(v1::ControlAsked {
+                actor: "bob".into(),
+                reason: "my turn".into(),
+                at_unix_ms: 1_000,
+                yields_at_unix_ms: 31_000,
+            }),
         }
     }
 
@@ -124,7 +159,10 @@ mod tests {
             how: "was not renewed in time".into(),
             by: String::new(),
         };
-        let list = ListJson::from(v1::ListControlResponse { held: vec![control()], lost: vec![loss] });
+        let list = ListJson::from(v1::ListControlResponse {
+            held: vec![control()],
+            lost: vec![loss],
+        });
         let expected = serde_json::json!({
             "held": [{
                 "scope": "segment/cryo", "holder": "ann", "client": "desk", "reason": "cooldown",
@@ -141,9 +179,23 @@ mod tests {
     #[test]
     fn description_names_holder_expiry_and_requester() {
         let text = ControlJson::from(control()).describe();
-        assert!(text.starts_with("ann has control of segment/cryo until ") && text.contains("reason: cooldown"), "{text}");
-        assert!(text.contains("bob (my turn) has requested it and may take it from "), "{text}");
-        let unrequested = ControlJson { asked: None, ..ControlJson::from(control()) };
-        assert!(unrequested.describe().ends_with("reason: cooldown"), "{}", unrequested.describe());
+        assert!(
+            text.starts_with("ann has control of segment/cryo until ")
+                && text.contains("reason: cooldown"),
+            "{text}"
+        );
+        assert!(
+            text.contains("bob (my turn) has requested it and may take it from "),
+            "{text}"
+        );
+        let unrequested = ControlJson {
+            asked: None,
+            ..ControlJson::from(control())
+        };
+        assert!(
+            unrequested.describe().ends_with("reason: cooldown"),
+            "{}",
+            unrequested.describe()
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! `labkeeper control`: takes, releases, requests and breaks control locks on devices.
 //!
-//! The holder is the `--as` name, or the user and host. A scope is written as device/NAME, segment/NAME or group/NAME. The nodes decide
-//! which operations are allowed.
+//! The holder is the `--as` name, or the user and host. A scope is written as device/NAME,
+//! segment/NAME or group/NAME. The nodes decide which operations are allowed.
 
 mod json;
 mod renewal;
@@ -16,9 +16,11 @@ use labkeeper_proto::v1::control_service_client::ControlServiceClient;
 use std::time::Duration;
 use tonic::{Response, Status};
 
-/// The default duration of a control lock that is not renewed. It is the maximum that the site allows.
+/// The default duration of a control lock that is not renewed. It is the maximum that the site
+/// allows.
 const DURATION_DEFAULT: Duration = Duration::from_secs(600);
-/// The default duration with `take --keep`, which renews the lock. If the process crashes, it blocks others for at most this long.
+/// The default duration with `take --keep`, which renews the lock. If the process crashes, it
+/// blocks others for at most this long.
 const DURATION_WITH_RENEWAL: Duration = Duration::from_secs(30);
 
 /// Take, release, request or break exclusive control of devices
@@ -82,21 +84,41 @@ pub(crate) async fn run(command: ControlCommand) -> Result<(), CliError> {
         ControlCommand::Ls(args) => list(&args).await,
         ControlCommand::Take(args) => take(&args).await,
         ControlCommand::Give(args) => {
-            run_operation(&args, "released", async |mut service, request| service.give_control(request).await).await
+            run_operation(&args, "released", async |mut service, request| {
+                service.give_control(request).await
+            })
+            .await
         }
         ControlCommand::Ask(args) => {
-            run_operation(&args, "requested", async |mut service, request| service.ask_for_control(request).await).await
+            run_operation(&args, "requested", async |mut service, request| {
+                service.ask_for_control(request).await
+            })
+            .await
         }
         ControlCommand::Break(args) => {
-            run_operation(&args, "revoked", async |mut service, request| service.break_control(request).await).await
+            run_operation(&args, "revoked", async |mut service, request| {
+                service.break_control(request).await
+            })
+            .await
         }
     }
 }
 
 async fn list(args: &LsArgs) -> Result<(), CliError> {
-    let call = async |channel, _| service(channel).list_control(v1::ListControlRequest {}).await.map(Response::into_inner);
-    let list = ListJson::from(Client::new(&args.client)?.call(Retry::Idempotent, call).await?);
-    let output = Output { json: args.client.json };
+    let call = async |channel, _| {
+        service(channel)
+            .list_control(v1::ListControlRequest {})
+            .await
+            .map(Response::into_inner)
+    };
+    let list = ListJson::from(
+        Client::new(&args.client)?
+            .call(Retry::Idempotent, call)
+            .await?,
+    );
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
         return output.json(&list, JsonLayout::Document);
     }
@@ -104,45 +126,100 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
         output.line("no control locks are held")?;
     } else {
         let header = row(["SCOPE", "HOLDER", "UNTIL", "REQUESTED BY", "REASON"]);
-        output.table(&std::iter::once(header).chain(list.held.iter().map(cells)).collect::<Vec<_>>())?;
+        output.table(
+            &std::iter::once(header)
+                .chain(list.held.iter().map(cells))
+                .collect::<Vec<_>>(),
+        )?;
     }
-    list.lost.iter().try_for_each(|loss| output.line(loss.describe()))
+    list.lost
+        .iter()
+        .try_for_each(|loss| output.line(loss.describe()))
 }
 
 fn cells(control: &ControlJson) -> Vec<String> {
-    let requester = control.asked.as_ref().map_or("-", |requester| requester.actor.as_str());
-    row([&control.scope, &control.holder, &control.until, requester, &control.reason])
+    let requester = control
+        .asked
+        .as_ref()
+        .map_or("-", |requester| requester.actor.as_str());
+    row([
+        &control.scope,
+        &control.holder,
+        &control.until,
+        requester,
+        &control.reason,
+    ])
 }
 
 async fn take(args: &TakeArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
-    let duration = args.hold.unwrap_or(if args.keep { DURATION_WITH_RENEWAL } else { DURATION_DEFAULT });
+    let output = Output {
+        json: args.client.json,
+    };
+    let duration = args.hold.unwrap_or(if args.keep {
+        DURATION_WITH_RENEWAL
+    } else {
+        DURATION_DEFAULT
+    });
     let request = v1::TakeControlRequest {
         scope: args.scope.clone(),
         actor: args.client.actor(),
-        // With `--keep`, include the process id, so that two such processes do not renew each other's lock.
-        client: if args.keep { format!("labkeeper control {}", std::process::id()) } else { "labkeeper control".to_owned() },
+        // With `--keep`, include the process id, so that two such processes do not renew each
+        // other's lock.
+        client: if args.keep {
+            format!("labkeeper control {}", std::process::id())
+        } else {
+            "labkeeper control".to_owned()
+        },
         reason: args.reason.clone(),
         hold_ms: u32::try_from(duration.as_millis()).unwrap_or(u32::MAX),
         id: new_id(),
     };
-    let call = async |channel, _| service(channel).take_control(request.clone()).await.map(Response::into_inner);
+    let call = async |channel, _| {
+        service(channel)
+            .take_control(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
     let held = client.call(Retry::Idempotent, call).await?.held;
     print_result(output, held, &format!("took control of {}", args.scope))?;
-    if args.keep { renewal::renew_until_interrupted(&client, output, &request, duration).await } else { Ok(()) }
+    if args.keep {
+        renewal::renew_until_interrupted(&client, output, &request, duration).await
+    } else {
+        Ok(())
+    }
 }
 
 async fn run_operation(
     args: &OperationArgs,
     verb: &str,
-    call: impl AsyncFn(ControlServiceClient<Channel>, v1::ControlDeedRequest) -> Result<Response<v1::ControlResponse>, Status>,
+    call: impl AsyncFn(
+        ControlServiceClient<Channel>,
+        v1::ControlDeedRequest,
+    ) -> Result<Response<v1::ControlResponse>, Status>,
 ) -> Result<(), CliError> {
-    let request =
-        v1::ControlDeedRequest { scope: args.scope.clone(), actor: args.client.actor(), reason: args.reason.clone(), id: new_id() };
-    let call = async |channel, _| call(service(channel), request.clone()).await.map(Response::into_inner);
-    let held = Client::new(&args.client)?.call(Retry::Idempotent, call).await?.held;
-    print_result(Output { json: args.client.json }, held, &format!("control of {} was {verb}", args.scope))
+    let request = v1::ControlDeedRequest {
+        scope: args.scope.clone(),
+        actor: args.client.actor(),
+        reason: args.reason.clone(),
+        id: new_id(),
+    };
+    let call = async |channel, _| {
+        call(service(channel), request.clone())
+            .await
+            .map(Response::into_inner)
+    };
+    let held = Client::new(&args.client)?
+        .call(Retry::Idempotent, call)
+        .await?
+        .held;
+    print_result(
+        Output {
+            json: args.client.json,
+        },
+        held,
+        &format!("control of {} was {verb}", args.scope),
+    )
 }
 
 /// Prints the result of an operation, followed by one line for each control lock that is held.
@@ -152,7 +229,10 @@ fn print_result(output: Output, held: Vec<v1::Control>, summary: &str) -> Result
         return output.json(&serde_json::json!({ "held": held }), JsonLayout::Line);
     }
     output.line(summary)?;
-    let rows: Vec<Vec<String>> = held.iter().map(|control| vec![format!("  {}", control.describe())]).collect();
+    let rows: Vec<Vec<String>> = held
+        .iter()
+        .map(|control| vec![format!("  {}", control.describe())])
+        .collect();
     columns(&rows).iter().try_for_each(|line| output.line(line))
 }
 

@@ -1,4 +1,5 @@
-//! `labkeeper history status` and `history verify`: show how much history each node stores, and whether its files are intact.
+//! `labkeeper history status` and `history verify`: show how much history each node stores, and
+//! whether its files are intact.
 
 use super::{stream_error, time};
 use crate::client::{Client, ClientArgs, Retry};
@@ -30,7 +31,8 @@ struct NodeJson {
     files_read: u32,
     damaged: Vec<String>,
     sinks: Vec<SinkJson>,
-    /// The number of intervals in which a tag went too long without a sample and no gap was recorded.
+    /// The number of intervals in which a tag went too long without a sample and no gap was
+    /// recorded.
     silences: u64,
     /// The first of these intervals.
     silent: Vec<SilenceJson>,
@@ -60,8 +62,11 @@ impl NodeJson {
             until: (sink.until_unix_ms > 0).then(|| time(sink.until_unix_ms)),
             error: sink.error,
         };
-        let silence =
-            |silence: v1::HistorySilence| SilenceJson { tag: silence.tag, from: time(silence.from_unix_ms), to: time(silence.to_unix_ms) };
+        let silence = |silence: v1::HistorySilence| SilenceJson {
+            tag: silence.tag,
+            from: time(silence.from_unix_ms),
+            to: time(silence.to_unix_ms),
+        };
         Self {
             node,
             asked: responded,
@@ -83,7 +88,8 @@ impl NodeJson {
     }
 }
 
-/// Runs `history status`, or `history verify` if `read` is set. `read` makes each node read all of its files.
+/// Runs `history status`, or `history verify` if `read` is set. `read` makes each node read all of
+/// its files.
 ///
 /// # Errors
 /// Fails if no node responds.
@@ -105,21 +111,37 @@ pub(super) async fn run(args: &ClientArgs, read: bool) -> Result<(), CliError> {
         return output.json(&nodes, JsonLayout::Document);
     }
     if read {
-        nodes.iter().try_for_each(|node| verify_lines(node).into_iter().try_for_each(|line| output.line(line)))
+        nodes.iter().try_for_each(|node| {
+            verify_lines(node)
+                .into_iter()
+                .try_for_each(|line| output.line(line))
+        })
     } else {
         print_table(&nodes, output)
     }
 }
 
 /// Runs the check on one node and prints its progress. Returns its last message.
-async fn check_node(client: &Client, name: &str, read: bool) -> Result<v1::CheckHistoryResponse, CliError> {
+async fn check_node(
+    client: &Client,
+    name: &str,
+    read: bool,
+) -> Result<v1::CheckHistoryResponse, CliError> {
     let request = v1::CheckHistoryRequest { read };
-    let call = async |channel, _| HistoryServiceClient::new(channel).check_history(request).await.map(tonic::Response::into_inner);
+    let call = async |channel, _| {
+        HistoryServiceClient::new(channel)
+            .check_history(request)
+            .await
+            .map(tonic::Response::into_inner)
+    };
     let mut messages = client.call(Retry::Idempotent, call).await?;
     let mut last = v1::CheckHistoryResponse::default();
     while let Some(message) = messages.message().await.map_err(stream_error)? {
         if last.files > 0 {
-            note(format!("{name}: {} of {} files", last.files_read, last.files));
+            note(format!(
+                "{name}: {} of {} files",
+                last.files_read, last.files
+            ));
         }
         last = message;
     }
@@ -127,12 +149,23 @@ async fn check_node(client: &Client, name: &str, read: bool) -> Result<v1::Check
 }
 
 fn verify_lines(status: &NodeJson) -> Vec<String> {
-    let NodeJson { node, asked, files_read, damaged, silences, silent, .. } = status;
+    let NodeJson {
+        node,
+        asked,
+        files_read,
+        damaged,
+        silences,
+        silent,
+        ..
+    } = status;
     let files = match damaged.len() {
         _ if !asked => format!("{node}: unreachable"),
         0 => format!("{node}: all {files_read} files are intact"),
         count => {
-            format!("{node}: {count} of {files_read} files were damaged and are being fetched from other nodes: {}", damaged.join(", "))
+            format!(
+                "{node}: {count} of {files_read} files were damaged and are being fetched from other nodes: {}",
+                damaged.join(", ")
+            )
         }
     };
     let mut lines = vec![files];
@@ -140,7 +173,11 @@ fn verify_lines(status: &NodeJson) -> Vec<String> {
         lines.push(format!(
             "{node}: samples are missing in {silences} intervals that have no recorded gap. This is a Labkeeper bug; please report it:"
         ));
-        lines.extend(silent.iter().map(|SilenceJson { tag, from, to }| format!("  {tag} from {from} to {to}")));
+        lines.extend(
+            silent
+                .iter()
+                .map(|SilenceJson { tag, from, to }| format!("  {tag} from {from} to {to}")),
+        );
     }
     lines
 }
@@ -150,11 +187,19 @@ fn print_table(nodes: &[NodeJson], output: Output) -> Result<(), CliError> {
         if !node.asked {
             return row([&node.node, "unreachable"]);
         }
-        let days_left = node.bytes_max.saturating_sub(node.samples_bytes + node.hours_bytes).checked_div(node.bytes_a_day);
+        let days_left = node
+            .bytes_max
+            .saturating_sub(node.samples_bytes + node.hours_bytes)
+            .checked_div(node.bytes_a_day);
         row([
             &node.node,
-            node.from.as_deref().map_or("-", |from| from.split('T').next().unwrap_or(from)),
-            &node.keep_ms.map_or_else(|| "-".to_owned(), |ms| value::span(Duration::from_millis(ms))),
+            node.from
+                .as_deref()
+                .map_or("-", |from| from.split('T').next().unwrap_or(from)),
+            &node.keep_ms.map_or_else(
+                || "-".to_owned(),
+                |ms| value::span(Duration::from_millis(ms)),
+            ),
             &format_size(node.samples_bytes),
             &format_size(node.hours_bytes),
             &format_size(node.bytes_max),
@@ -163,19 +208,42 @@ fn print_table(nodes: &[NodeJson], output: Output) -> Result<(), CliError> {
             &node.behind.to_string(),
         ])
     };
-    let header = row(["NODE", "FROM", "KEEP", "SAMPLES", "ROLLUPS", "LIMIT", "PER DAY", "FULL IN", "BEHIND"]);
-    output.table(&std::iter::once(header).chain(nodes.iter().map(node_row)).collect::<Vec<_>>())?;
+    let header = row([
+        "NODE", "FROM", "KEEP", "SAMPLES", "ROLLUPS", "LIMIT", "PER DAY", "FULL IN", "BEHIND",
+    ]);
+    output.table(
+        &std::iter::once(header)
+            .chain(nodes.iter().map(node_row))
+            .collect::<Vec<_>>(),
+    )?;
     for node in nodes {
         if let Some(segments) = &node.segments {
-            let kept = if segments.is_empty() { "no history".to_owned() } else { segments.join(", ") };
+            let kept = if segments.is_empty() {
+                "no history".to_owned()
+            } else {
+                segments.join(", ")
+            };
             output.line(format!("{} keeps {kept}", node.node))?;
         }
     }
-    nodes.iter().flat_map(|node| node.sinks.iter().map(move |sink| (node, sink))).try_for_each(|(node, sink)| {
-        let until = sink.until.as_ref().map_or_else(|| "nothing exported yet".to_owned(), |until| format!("exported up to {until}"));
-        let error = if sink.error.is_empty() { String::new() } else { format!("; current error: {}", sink.error) };
-        output.line(format!("sink {}: {until}, from {}{error}", sink.name, node.node))
-    })
+    nodes
+        .iter()
+        .flat_map(|node| node.sinks.iter().map(move |sink| (node, sink)))
+        .try_for_each(|(node, sink)| {
+            let until = sink.until.as_ref().map_or_else(
+                || "nothing exported yet".to_owned(),
+                |until| format!("exported up to {until}"),
+            );
+            let error = if sink.error.is_empty() {
+                String::new()
+            } else {
+                format!("; current error: {}", sink.error)
+            };
+            output.line(format!(
+                "sink {}: {until}, from {}{error}",
+                sink.name, node.node
+            ))
+        })
 }
 
 /// Formats a number of days. A history that barely grows gives "over 100 years".
@@ -204,6 +272,9 @@ mod tests {
 
     #[test]
     fn long_durations_are_shown_in_years() {
-        assert_eq!([31, 999, 1_100, 26_216_387].map(format_days), ["31 d", "999 d", "3 years", "over 100 years"]);
+        assert_eq!(
+            [31, 999, 1_100, 26_216_387].map(format_days),
+            ["31 d", "999 d", "3 years", "over 100 years"]
+        );
     }
 }

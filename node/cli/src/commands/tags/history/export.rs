@@ -16,7 +16,8 @@ use std::path::{Path, PathBuf};
 
 /// Export the recorded history of tags as Parquet files
 ///
-/// Writes one file per segment and day, or several if there is a lot of data. Pandas, Polars and DuckDB can read them.
+/// Writes one file per segment and day, or several if there is a lot of data. Pandas, Polars and
+/// DuckDB can read them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportArgs {
     /// Tags as segment/device/tag, or globs; append @setpoint for the commanded values
@@ -26,7 +27,12 @@ pub(crate) struct ExportArgs {
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     from: TimeArg,
     /// End of the time range, in the same formats or "now"
-    #[arg(long, value_name = "TIME", default_value = "now", allow_hyphen_values = true)]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "now",
+        allow_hyphen_values = true
+    )]
     to: TimeArg,
     #[command(flatten)]
     zone: ZoneArgs,
@@ -51,11 +57,14 @@ struct FileJson {
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if a glob is invalid, a file already exists or cannot be written, or no node responds. An interrupted export leaves only complete
-/// files.
+/// Fails if a glob is invalid, a file already exists or cannot be written, or no node responds. An
+/// interrupted export leaves only complete files.
 pub(crate) async fn run(args: ExportArgs) -> Result<(), CliError> {
     check_names(&args.tags)?;
-    let zone = args.zone.select(&args.client, args.from.is_local() || args.to.is_local()).await?;
+    let zone = args
+        .zone
+        .select(&args.client, args.from.is_local() || args.to.is_local())
+        .await?;
     let range = TimeRange::new(args.from, args.to, &zone)?;
     let request = v1::ExportHistoryRequest {
         selectors: args.tags.clone(),
@@ -67,15 +76,24 @@ pub(crate) async fn run(args: ExportArgs) -> Result<(), CliError> {
     fs::create_dir_all(&args.out).map_err(|error| file_error(&args.out, &error))?;
     let mut chunks = client
         .call(Retry::Idempotent, async |channel, _| {
-            HistoryServiceClient::new(channel).export_history(request.clone()).await.map(tonic::Response::into_inner)
+            HistoryServiceClient::new(channel)
+                .export_history(request.clone())
+                .await
+                .map(tonic::Response::into_inner)
         })
         .await?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     let mut files = vec![];
     let mut current_file = None::<PartialFile>;
     loop {
         let chunk = chunks.message().await.map_err(stream_error)?;
-        if let Some(complete) = current_file.take_if(|current_file| chunk.as_ref().is_none_or(|chunk| chunk.file != current_file.name)) {
+        if let Some(complete) = current_file.take_if(|current_file| {
+            chunk
+                .as_ref()
+                .is_none_or(|chunk| chunk.file != current_file.name)
+        }) {
             files.push(complete.finish(&args.out, output)?);
         }
         let Some(chunk) = chunk else { break };
@@ -107,20 +125,36 @@ struct PartialFile {
 
 impl PartialFile {
     fn begin(dir: &Path, name: &str) -> Result<Self, CliError> {
-        // The name comes from the node. Use only its last component, so that it cannot escape `dir`.
-        let name = Path::new(name).file_name().and_then(|name| name.to_str()).unwrap_or("export.parquet").to_owned();
+        // The name comes from the node. Use only its last component, so that it cannot escape
+        // `dir`.
+        let name = Path::new(name)
+            .file_name()
+            .and_then(|name| name.to_str())
+            .unwrap_or("export.parquet")
+            .to_owned();
         let (target, path) = (dir.join(&name), dir.join(format!("{name}.part")));
         if target.exists() {
             let message = format!("{} already exists", target.display());
-            return Err(CliError::usage(ErrorCode::BadRequest, message, "remove it, or choose another directory"));
+            return Err(CliError::usage(
+                ErrorCode::BadRequest,
+                message,
+                "remove it, or choose another directory",
+            ));
         }
         let file = File::create(&path).map_err(|error| file_error(&path, &error))?;
-        Ok(Self { name, path, file, bytes: 0 })
+        Ok(Self {
+            name,
+            path,
+            file,
+            bytes: 0,
+        })
     }
 
     fn add(&mut self, data: &[u8]) -> Result<(), CliError> {
         self.bytes += data.len() as u64;
-        self.file.write_all(data).map_err(|error| file_error(&self.path, &error))
+        self.file
+            .write_all(data)
+            .map_err(|error| file_error(&self.path, &error))
     }
 
     fn finish(self, dir: &Path, output: Output) -> Result<FileJson, CliError> {
@@ -130,7 +164,10 @@ impl PartialFile {
         if !output.json {
             output.line(format!("{file}: {} kB", self.bytes.div_ceil(1_000)))?;
         }
-        Ok(FileJson { file, bytes: self.bytes })
+        Ok(FileJson {
+            file,
+            bytes: self.bytes,
+        })
     }
 }
 
@@ -142,5 +179,9 @@ impl Drop for PartialFile {
 }
 
 fn file_error(path: &Path, error: &std::io::Error) -> CliError {
-    CliError::usage(ErrorCode::BadRequest, format!("{}: {error}", path.display()), "specify a writable directory")
+    CliError::usage(
+        ErrorCode::BadRequest,
+        format!("{}: {error}", path.display()),
+        "specify a writable directory",
+    )
 }

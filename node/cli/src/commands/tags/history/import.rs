@@ -7,7 +7,9 @@ use crate::commands::site::fetch_config;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, row};
 use futures::stream;
-use labkeeper_config::{DayMonthOrder, Encoding, OptionHints, SamplesFormat, parse_samples, tag_lookup};
+use labkeeper_config::{
+    DayMonthOrder, Encoding, OptionHints, SamplesFormat, parse_samples, tag_lookup,
+};
 use labkeeper_history::query::SampleRun;
 use labkeeper_history::restore::Restore;
 use labkeeper_history::series::Series;
@@ -33,18 +35,21 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Import samples from CSV or Parquet files
 ///
-/// A CSV file has either one column per quantity, or one row per value as `history --csv` prints it. Files of HOBO and Campbell
-/// loggers, Bluefors logs and LabVIEW measurement files are read too. Parquet files come from `labkeeper export` or from a backup of the
-/// history. A tag has one sample per timestamp and the latest import wins, so you can correct data by importing it again.
+/// A CSV file has either one column per quantity, or one row per value as `history --csv` prints
+/// it. Files of HOBO and Campbell loggers, Bluefors logs and LabVIEW measurement files are read
+/// too. Parquet files come from `labkeeper export` or from a backup of the history. A tag has one
+/// sample per timestamp and the latest import wins, so you can correct data by importing it again.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImportArgs {
     /// CSV files, or Parquet files and directories that contain them
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Map a column to a tag, by its header or its number: 'Temp 1=cryo/chiller-1/outlet_temperature'
+    /// Map a column to a tag, by its header or its number: 'Temp
+    /// 1=cryo/chiller-1/outlet_temperature'
     #[arg(long = "tag", value_name = "HEAD=TAG", value_parser = parse_column_mapping)]
     columns: Vec<(String, TagPath)>,
-    /// Header or number of the column with the timestamp; give it twice if the date and the time are in separate columns
+    /// Header or number of the column with the timestamp; give it twice if the date and the time
+    /// are in separate columns
     #[arg(long, value_name = "HEAD")]
     time: Vec<String>,
     /// Time zone for timestamps that have none: site, Europe/Berlin, +01:00 or UTC
@@ -80,8 +85,13 @@ enum DateOrder {
 }
 
 fn parse_column_mapping(text: &str) -> Result<(String, TagPath), String> {
-    let (heading, tag) = text.rsplit_once('=').ok_or("expected a mapping such as 'Temp 1=cryo/chiller-1/outlet_temperature'")?;
-    Ok((heading.trim().to_owned(), TagPath::parse(tag.trim()).map_err(|reason| format!("{tag:?}: {reason}"))?))
+    let (heading, tag) = text
+        .rsplit_once('=')
+        .ok_or("expected a mapping such as 'Temp 1=cryo/chiller-1/outlet_temperature'")?;
+    Ok((
+        heading.trim().to_owned(),
+        TagPath::parse(tag.trim()).map_err(|reason| format!("{tag:?}: {reason}"))?,
+    ))
 }
 
 /// The result of an import as JSON. Its keys are stable.
@@ -129,11 +139,15 @@ struct Summary {
 struct Periods<'p>(BTreeMap<String, Vec<(i64, i64, &'p Path)>>);
 
 impl<'p> Periods<'p> {
-    /// Adds the sorted timestamps of a tag in a file. Returns an earlier file whose period for this tag overlaps with them.
+    /// Adds the sorted timestamps of a tag in a file. Returns an earlier file whose period for this
+    /// tag overlaps with them.
     fn add(&mut self, tag: &str, times_ms: &[i64], file: &'p Path) -> Option<&'p Path> {
         let (from_ms, to_ms) = (*times_ms.first()?, *times_ms.last()?);
         let periods = self.0.entry(tag.to_owned()).or_default();
-        let earlier = periods.iter().copied().find(|&(from, to, other)| from <= to_ms && from_ms <= to && other != file);
+        let earlier = periods
+            .iter()
+            .copied()
+            .find(|&(from, to, other)| from <= to_ms && from_ms <= to && other != file);
         periods.push((from_ms, to_ms, file));
         earlier.map(|(.., other)| other)
     }
@@ -142,20 +156,38 @@ impl<'p> Periods<'p> {
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if a file is invalid, names unknown tags, or is rejected by every node. Samples imported before the error stay, and a retry is
-/// safe.
+/// Fails if a file is invalid, names unknown tags, or is rejected by every node. Samples imported
+/// before the error stay, and a retry is safe.
 pub(crate) async fn run(args: ImportArgs) -> Result<(), CliError> {
-    let has_parquet = args.files.iter().any(|file| import_parquet::is_parquet(file));
+    let has_parquet = args
+        .files
+        .iter()
+        .any(|file| import_parquet::is_parquet(file));
     let mut sender = Sender::new(&args)?;
-    let summary = if has_parquet { import_parquet_files(&args, &mut sender).await } else { import_csv(&args, &mut sender).await };
+    let summary = if has_parquet {
+        import_parquet_files(&args, &mut sender).await
+    } else {
+        import_csv(&args, &mut sender).await
+    };
     // An import that fails may already have replaced samples.
     sender.report_overlap();
-    show(&summary?.tags, &sender, Output { json: args.client.json })
+    show(
+        &summary?.tags,
+        &sender,
+        Output {
+            json: args.client.json,
+        },
+    )
 }
 
-/// Parses all files before it sends any. The samples stay in memory, because a pipe can be read only once.
+/// Parses all files before it sends any. The samples stay in memory, because a pipe can be read
+/// only once.
 async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summary, CliError> {
-    let contents = args.files.iter().map(|path| read_csv(path, args.encoding)).collect::<Result<Vec<_>, _>>()?;
+    let contents = args
+        .files
+        .iter()
+        .map(|path| read_csv(path, args.encoding))
+        .collect::<Result<Vec<_>, _>>()?;
     let site = fetch_config(&args.client).await?.1.unwrap_or_default();
     let dates = args.dates.map(|first| match first {
         DateOrder::Day => DayMonthOrder::DayFirst,
@@ -177,29 +209,64 @@ async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summar
     let mut files = vec![];
     let mut periods = Periods::default();
     for (path, bytes) in args.files.iter().zip(contents) {
-        let parsed = parse_samples(&bytes, &path.display().to_string(), &format, tag_lookup(&site))?;
-        parsed.warnings.iter().for_each(|warning| note(format!("warning: {warning}")));
-        let tags: Vec<(String, SampleRun)> = parsed.tags.into_iter().map(|(tag, sample_run)| (tag.to_string(), sample_run)).collect();
+        let parsed = parse_samples(
+            &bytes,
+            &path.display().to_string(),
+            &format,
+            tag_lookup(&site),
+        )?;
+        parsed
+            .warnings
+            .iter()
+            .for_each(|warning| note(format!("warning: {warning}")));
+        let tags: Vec<(String, SampleRun)> = parsed
+            .tags
+            .into_iter()
+            .map(|(tag, sample_run)| (tag.to_string(), sample_run))
+            .collect();
         for (tag, sample_run) in &tags {
             if let Some(earlier) = periods.add(tag, &sample_run.rows.time_ms, path) {
-                let overlap = format!("{}: the samples of {tag} overlap in time with those in {}", path.display(), earlier.display());
-                note(format!("warning: {overlap}; for equal timestamps, the value in {} is kept", path.display()));
+                let overlap = format!(
+                    "{}: the samples of {tag} overlap in time with those in {}",
+                    path.display(),
+                    earlier.display()
+                );
+                note(format!(
+                    "warning: {overlap}; for equal timestamps, the value in {} is kept",
+                    path.display()
+                ));
             }
         }
         files.push((path, tags, u64::try_from(parsed.hold_ms).unwrap_or(0)));
     }
-    let kept_from = send(&sender.client, &v1::IngestHistoryRequest::default()).await?.kept_from_unix_ms;
+    let kept_from = send(&sender.client, &v1::IngestHistoryRequest::default())
+        .await?
+        .kept_from_unix_ms;
     let mut summary = Summary::default();
     for (path, tags, _) in &files {
         for (tag, sample_run) in tags {
-            check_not_in_future(path, sample_run, "correct its timestamps, or check --zone and --dates")?;
+            check_not_in_future(
+                path,
+                sample_run,
+                "correct its timestamps, or check --zone and --dates",
+            )?;
             summary.add(tag, sample_run, kept_from);
         }
     }
     summary.check(&site, args.undeclared, kept_from)?;
     for (path, tags, hold_ms) in files {
         for tags in batches(&tags) {
-            sender.send(v1::IngestHistoryRequest { tags, hold_ms, ..Default::default() }, path, &summary).await?;
+            sender
+                .send(
+                    v1::IngestHistoryRequest {
+                        tags,
+                        hold_ms,
+                        ..Default::default()
+                    },
+                    path,
+                    &summary,
+                )
+                .await?;
         }
     }
     Ok(summary)
@@ -208,8 +275,13 @@ async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summar
 /// Reads a file, and converts it to UTF-8 if the user has specified its encoding.
 fn read_csv(path: &Path, encoding: Option<Encoding>) -> Result<Vec<u8>, CliError> {
     let file = path.display().to_string();
-    let unreadable =
-        |error: std::io::Error| CliError::usage(ErrorCode::SheetInvalid, format!("{file}: {error}"), "specify a CSV or Parquet file");
+    let unreadable = |error: std::io::Error| {
+        CliError::usage(
+            ErrorCode::SheetInvalid,
+            format!("{file}: {error}"),
+            "specify a CSV or Parquet file",
+        )
+    };
     let bytes = fs::read(path).map_err(unreadable)?;
     match encoding {
         Some(encoding) => Ok(encoding.to_utf8(&bytes, &file)?),
@@ -218,7 +290,10 @@ fn read_csv(path: &Path, encoding: Option<Encoding>) -> Result<Vec<u8>, CliError
 }
 
 /// Reads the files twice, one at a time: first to validate all of them, then to send them.
-async fn import_parquet_files(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summary, CliError> {
+async fn import_parquet_files(
+    args: &ImportArgs,
+    sender: &mut Sender<'_>,
+) -> Result<Summary, CliError> {
     if !args.columns.is_empty()
         || !args.time.is_empty()
         || args.zone.is_some()
@@ -226,7 +301,8 @@ async fn import_parquet_files(args: &ImportArgs, sender: &mut Sender<'_>) -> Res
         || args.encoding.is_some()
         || args.skip
     {
-        let message = "--tag, --time, --zone, --dates, --encoding and --skip apply only to CSV files";
+        let message =
+            "--tag, --time, --zone, --dates, --encoding and --skip apply only to CSV files";
         return Err(CliError::usage(
             ErrorCode::BadRequest,
             message,
@@ -235,13 +311,20 @@ async fn import_parquet_files(args: &ImportArgs, sender: &mut Sender<'_>) -> Res
     }
     let sources = import_parquet::find(&args.files)?;
     let site = fetch_config(&args.client).await?.1.unwrap_or_default();
-    let probe = v1::IngestHistoryRequest { coverage: Some(v1::HistoryCoverage::default()), ..Default::default() };
+    let probe = v1::IngestHistoryRequest {
+        coverage: Some(v1::HistoryCoverage::default()),
+        ..Default::default()
+    };
     let kept_from = send(&sender.client, &probe).await?.kept_from_unix_ms;
     let mut summary = Summary::default();
     for source in &sources {
         for (tag, history) in source.read()?.tags {
             for sample_run in &history.runs {
-                check_not_in_future(&source.path, sample_run, "check this host's clock, or omit the file")?;
+                check_not_in_future(
+                    &source.path,
+                    sample_run,
+                    "check this host's clock, or omit the file",
+                )?;
                 summary.add(&tag, sample_run, kept_from);
             }
         }
@@ -251,7 +334,11 @@ async fn import_parquet_files(args: &ImportArgs, sender: &mut Sender<'_>) -> Res
     for source in &sources {
         let mut contents = source.read()?;
         // A file exported by version 0.2 may cover a period that ends in the future.
-        contents.period = contents.period.start.max(0)..contents.period.end.min(clock::now().as_millis() + AHEAD_MS_MAX);
+        contents.period = contents.period.start.max(0)
+            ..contents
+                .period
+                .end
+                .min(clock::now().as_millis() + AHEAD_MS_MAX);
         for request in restore.requests(contents) {
             sender.send(request, &source.path, &summary).await?;
         }
@@ -260,22 +347,41 @@ async fn import_parquet_files(args: &ImportArgs, sender: &mut Sender<'_>) -> Res
 }
 
 fn check_not_in_future(file: &Path, sample_run: &SampleRun, remedy: &str) -> Result<(), CliError> {
-    let Some(latest_ms) = sample_run.rows.time_ms.last().filter(|latest| **latest > clock::now().as_millis() + AHEAD_MS_MAX) else {
+    let Some(latest_ms) = sample_run
+        .rows
+        .time_ms
+        .last()
+        .filter(|latest| **latest > clock::now().as_millis() + AHEAD_MS_MAX)
+    else {
         return Ok(());
     };
-    let message = format!("{}: its latest sample, at {}, is in the future", file.display(), time(*latest_ms));
+    let message = format!(
+        "{}: its latest sample, at {}, is in the future",
+        file.display(),
+        time(*latest_ms)
+    );
     Err(CliError::usage(ErrorCode::SheetInvalid, message, remedy))
 }
 
 impl Summary {
     fn add(&mut self, tag: &str, SampleRun { rows, .. }: &SampleRun, kept_from: i64) {
         self.names.insert(tag.to_owned());
-        let (Some(&from_ms), Some(&to_ms)) = (rows.time_ms.first(), rows.time_ms.last()) else { return };
+        let (Some(&from_ms), Some(&to_ms)) = (rows.time_ms.first(), rows.time_ms.last()) else {
+            return;
+        };
         let expired = rows.time_ms.partition_point(|time| *time < kept_from);
         self.beyond_retention += expired - rows.rollups.range(..expired).count();
-        let index = *self.indexes.entry(tag.to_owned()).or_insert(self.tags.len());
+        let index = *self
+            .indexes
+            .entry(tag.to_owned())
+            .or_insert(self.tags.len());
         if index == self.tags.len() {
-            self.tags.push(TagCount { tag: tag.to_owned(), rows: 0, from_ms, to_ms });
+            self.tags.push(TagCount {
+                tag: tag.to_owned(),
+                rows: 0,
+                from_ms,
+                to_ms,
+            });
         }
         let count = &mut self.tags[index];
         count.rows += rows.len();
@@ -286,20 +392,51 @@ impl Summary {
     /// Rejects names that the site would reject, and warns about samples beyond the retention.
     fn check(&self, site: &SiteSpec, undeclared: bool, kept_from: i64) -> Result<(), CliError> {
         let parse = |name: &String| {
-            let invalid = |why| CliError::usage(ErrorCode::SheetInvalid, format!("{name:?}: {why}"), "omit the damaged file");
-            Series::parse(name).map(|series| series.tag).map_err(invalid)
+            let invalid = |why| {
+                CliError::usage(
+                    ErrorCode::SheetInvalid,
+                    format!("{name:?}: {why}"),
+                    "omit the damaged file",
+                )
+            };
+            Series::parse(name)
+                .map(|series| series.tag)
+                .map_err(invalid)
         };
-        let paths = self.names.iter().map(parse).collect::<Result<BTreeSet<TagPath>, _>>()?;
-        let is_known =
-            |path: &TagPath| site.tag(path).is_some() || site.tags().any(|(_, _, tag)| tag.was.iter().any(|former| former.tag == *path));
-        let unknown: Vec<&str> = paths.iter().filter(|tag| !is_known(tag)).map(TagPath::as_str).collect();
+        let paths = self
+            .names
+            .iter()
+            .map(parse)
+            .collect::<Result<BTreeSet<TagPath>, _>>()?;
+        let is_known = |path: &TagPath| {
+            site.tag(path).is_some()
+                || site
+                    .tags()
+                    .any(|(_, _, tag)| tag.was.iter().any(|former| former.tag == *path))
+        };
+        let unknown: Vec<&str> = paths
+            .iter()
+            .filter(|tag| !is_known(tag))
+            .map(TagPath::as_str)
+            .collect();
         if !unknown.is_empty() && !undeclared {
             let message = format!("not in the site configuration: {}", unknown.join(", "));
-            return Err(CliError::usage(ErrorCode::UnknownTag, message, "correct the names, or pass --undeclared to import them anyway"));
+            return Err(CliError::usage(
+                ErrorCode::UnknownTag,
+                message,
+                "correct the names, or pass --undeclared to import them anyway",
+            ));
         }
-        if let Some(tag) = paths.iter().find(|tag| !site.segments.contains_key(tag.segment())) {
+        if let Some(tag) = paths
+            .iter()
+            .find(|tag| !site.segments.contains_key(tag.segment()))
+        {
             let message = format!("{tag}: the site has no segment {}", tag.segment());
-            return Err(CliError::usage(ErrorCode::UnknownTag, message, "import it under an existing segment"));
+            return Err(CliError::usage(
+                ErrorCode::UnknownTag,
+                message,
+                "import it under an existing segment",
+            ));
         }
         if self.beyond_retention > 0 {
             let message = format!(
@@ -307,7 +444,9 @@ impl Summary {
                 self.beyond_retention,
                 time(kept_from)
             );
-            note(format!("warning: {message}; only their hourly mean, minimum and maximum are kept"));
+            note(format!(
+                "warning: {message}; only their hourly mean, minimum and maximum are kept"
+            ));
         }
         Ok(())
     }
@@ -327,37 +466,87 @@ struct Sender<'a> {
 
 impl<'a> Sender<'a> {
     fn new(args: &'a ImportArgs) -> Result<Self, CliError> {
-        let mut client = Client::with_endpoints(args.client.endpoint.clone(), args.client.timeout.max(BATCH_TIMEOUT))?;
+        let mut client = Client::with_endpoints(
+            args.client.endpoint.clone(),
+            args.client.timeout.max(BATCH_TIMEOUT),
+        )?;
         // Disable hedged requests, because both nodes would store the batch.
         client.hedge_delay = BATCH_TIMEOUT;
-        Ok(Self { args, client, sent: 0, replaced: Some(0), skipped: 0, skipped_by_tag: BTreeMap::new(), reported_at: Instant::now() })
+        Ok(Self {
+            args,
+            client,
+            sent: 0,
+            replaced: Some(0),
+            skipped: 0,
+            skipped_by_tag: BTreeMap::new(),
+            reported_at: Instant::now(),
+        })
     }
 
     fn report_overlap(&self) {
-        let verb = if self.args.dry_run { "would be" } else { "were" };
+        let verb = if self.args.dry_run {
+            "would be"
+        } else {
+            "were"
+        };
         match self.replaced {
             Some(0) => {}
-            Some(count) => note(format!("warning: {count} measured samples {verb} replaced; --keep-existing fills only the gaps")),
-            None => note("warning: a node before version 0.4 cannot count the measured samples that an import replaces"),
+            Some(count) => note(format!(
+                "warning: {count} measured samples {verb} replaced; --keep-existing fills only the gaps"
+            )),
+            None => note(
+                "warning: a node before version 0.4 cannot count the measured samples that an import replaces",
+            ),
         }
         if self.skipped > 0 {
-            note(format!("{} samples {verb} left out, because the history has no gap at their times", self.skipped));
+            note(format!(
+                "{} samples {verb} left out, because the history has no gap at their times",
+                self.skipped
+            ));
         }
     }
 
-    async fn send(&mut self, request: v1::IngestHistoryRequest, file: &Path, summary: &Summary) -> Result<(), CliError> {
-        let source = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let ImportArgs { undeclared, dry_run, keep_existing, .. } = *self.args;
-        let request = v1::IngestHistoryRequest { undeclared, dry_run, keep_existing, actor: self.args.client.actor(), source, ..request };
+    async fn send(
+        &mut self,
+        request: v1::IngestHistoryRequest,
+        file: &Path,
+        summary: &Summary,
+    ) -> Result<(), CliError> {
+        let source = file
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
+        let ImportArgs {
+            undeclared,
+            dry_run,
+            keep_existing,
+            ..
+        } = *self.args;
+        let request = v1::IngestHistoryRequest {
+            undeclared,
+            dry_run,
+            keep_existing,
+            actor: self.args.client.actor(),
+            source,
+            ..request
+        };
         let response = send(&self.client, &request).await?;
         self.sent += response.samples + response.skipped;
         self.skipped += response.skipped;
         for (tag, count) in &response.skipped_by_tag {
             *self.skipped_by_tag.entry(tag.clone()).or_default() += *count as usize;
         }
-        self.replaced = self.replaced.filter(|_| response.compares_existing).map(|count| count + response.replaced);
+        self.replaced = self
+            .replaced
+            .filter(|_| response.compares_existing)
+            .map(|count| count + response.replaced);
         if self.reported_at.elapsed() > PROGRESS_INTERVAL {
-            note(format!("{} of {} samples", self.sent, summary.tags.iter().map(|count| count.rows).sum::<usize>()));
+            note(format!(
+                "{} of {} samples",
+                self.sent,
+                summary.tags.iter().map(|count| count.rows).sum::<usize>()
+            ));
             self.reported_at = Instant::now();
         }
         Ok(())
@@ -365,35 +554,66 @@ impl<'a> Sender<'a> {
 }
 
 /// Sends one request. A request without tags stores nothing, and returns the node's retention.
-async fn send(client: &Client, request: &v1::IngestHistoryRequest) -> Result<v1::IngestHistoryResponse, CliError> {
+async fn send(
+    client: &Client,
+    request: &v1::IngestHistoryRequest,
+) -> Result<v1::IngestHistoryResponse, CliError> {
     let call = async |channel, _| -> Result<v1::IngestHistoryResponse, Status> {
         let mut service = HistoryServiceClient::new(channel);
         let unconfirmed = || Status::unavailable("the node did not confirm the import");
-        // An older node would ignore these options, and store all samples. Each attempt can reach another node.
+        // An older node would ignore these options, and store all samples. Each attempt can reach
+        // another node.
         if request.dry_run || request.keep_existing {
-            let probe = v1::IngestHistoryRequest { coverage: request.coverage.clone(), ..Default::default() };
-            let response = service.ingest_history(stream::iter([probe])).await?.into_inner().message().await?.ok_or_else(unconfirmed)?;
+            let probe = v1::IngestHistoryRequest {
+                coverage: request.coverage.clone(),
+                ..Default::default()
+            };
+            let response = service
+                .ingest_history(stream::iter([probe]))
+                .await?
+                .into_inner()
+                .message()
+                .await?
+                .ok_or_else(unconfirmed)?;
             if !response.compares_existing {
                 return Ok(response);
             }
         }
-        service.ingest_history(stream::iter([request.clone()])).await?.into_inner().message().await?.ok_or_else(unconfirmed)
+        service
+            .ingest_history(stream::iter([request.clone()]))
+            .await?
+            .into_inner()
+            .message()
+            .await?
+            .ok_or_else(unconfirmed)
     };
     let response = client.call(Retry::Idempotent, call).await?;
     if request.keep_existing && !response.compares_existing {
         let remedy = "specify a node of version 0.4 or later with --endpoint";
-        return Err(CliError::failed_with(ErrorCode::NodeTooOld, "this node does not support --keep-existing", remedy));
+        return Err(CliError::failed_with(
+            ErrorCode::NodeTooOld,
+            "this node does not support --keep-existing",
+            remedy,
+        ));
     }
     if request.coverage.is_some() && !response.coverage_applied {
         let remedy = "specify a node of version 0.3 or later with --endpoint";
-        return Err(CliError::failed_with(ErrorCode::NodeTooOld, "this node cannot import Parquet files", remedy));
+        return Err(CliError::failed_with(
+            ErrorCode::NodeTooOld,
+            "this node cannot import Parquet files",
+            remedy,
+        ));
     }
     Ok(response)
 }
 
 fn show(tags: &[TagCount], sender: &Sender<'_>, output: Output) -> Result<(), CliError> {
     let (kept, replaced, skipped) = (!sender.args.dry_run, sender.replaced, sender.skipped);
-    let imported = |count: &TagCount| count.rows.saturating_sub(sender.skipped_by_tag.get(&count.tag).copied().unwrap_or(0));
+    let imported = |count: &TagCount| {
+        count
+            .rows
+            .saturating_sub(sender.skipped_by_tag.get(&count.tag).copied().unwrap_or(0))
+    };
     if output.json {
         let tag = |count: &TagCount| TagJson {
             tag: count.tag.clone(),
@@ -401,11 +621,34 @@ fn show(tags: &[TagCount], sender: &Sender<'_>, output: Output) -> Result<(), Cl
             from: time(count.from_ms),
             to: time(count.to_ms),
         };
-        return output.json(&ImportJson { kept, replaced, skipped, tags: tags.iter().map(tag).collect() }, JsonLayout::Document);
+        return output.json(
+            &ImportJson {
+                kept,
+                replaced,
+                skipped,
+                tags: tags.iter().map(tag).collect(),
+            },
+            JsonLayout::Document,
+        );
     }
-    let line = |count: &TagCount| row([&count.tag, &imported(count).to_string(), &time(count.from_ms), &time(count.to_ms)]);
-    output.table(&std::iter::once(row(["TAG", "SAMPLES", "FROM", "TO"])).chain(tags.iter().map(line)).collect::<Vec<_>>())?;
-    if kept { Ok(()) } else { output.line("dry run: nothing was imported") }
+    let line = |count: &TagCount| {
+        row([
+            &count.tag,
+            &imported(count).to_string(),
+            &time(count.from_ms),
+            &time(count.to_ms),
+        ])
+    };
+    output.table(
+        &std::iter::once(row(["TAG", "SAMPLES", "FROM", "TO"]))
+            .chain(tags.iter().map(line))
+            .collect::<Vec<_>>(),
+    )?;
+    if kept {
+        Ok(())
+    } else {
+        output.line("dry run: nothing was imported")
+    }
 }
 
 #[cfg(test)]

@@ -35,8 +35,8 @@ const POINTS_DEFAULT: u32 = 30;
 
 /// Show the recorded history of tags, with the reasons for gaps
 ///
-/// One tag is shown as a sparkline, a table and a list of gaps. Several tags are shown with one line each. With --json or --csv, every
-/// sample is printed unless --points is given.
+/// One tag is shown as a sparkline, a table and a list of gaps. Several tags are shown with one
+/// line each. With --json or --csv, every sample is printed unless --points is given.
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct HistoryArgs {
@@ -46,10 +46,20 @@ pub(crate) struct HistoryArgs {
     #[arg(required = true)]
     tags: Vec<String>,
     /// Start of the time range: -1h, -7d, 2026-12-01 or 2026-12-01T08:00
-    #[arg(long, value_name = "TIME", default_value = "-1h", allow_hyphen_values = true)]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "-1h",
+        allow_hyphen_values = true
+    )]
     from: TimeArg,
     /// End of the time range, in the same formats or "now"
-    #[arg(long, value_name = "TIME", default_value = "now", allow_hyphen_values = true)]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "now",
+        allow_hyphen_values = true
+    )]
     to: TimeArg,
     #[command(flatten)]
     zone: ZoneArgs,
@@ -62,10 +72,12 @@ pub(crate) struct HistoryArgs {
     /// Print CSV
     #[arg(long, conflicts_with = "json")]
     csv: bool,
-    /// Print CSV with one column per tag and one row per interval; with --json, one line of JSON per row
+    /// Print CSV with one column per tag and one row per interval; with --json, one line of JSON
+    /// per row
     #[arg(long, requires = "every", conflicts_with_all = ["follow", "points"])]
     wide: bool,
-    /// The interval between the rows of --wide, such as 10s. Each cell has the tag's latest value at that time
+    /// The interval between the rows of --wide, such as 10s. Each cell has the tag's latest value
+    /// at that time
     #[arg(long, value_name = "DURATION", requires = "wide", value_parser = wide::parse_interval)]
     every: Option<i64>,
     #[command(flatten)]
@@ -77,7 +89,8 @@ enum HistoryCommand {
     Import(import::ImportArgs),
     /// Show how much history each node stores, and how long its space will last
     Status(ClientArgs),
-    /// Make every node check all of its history files; damaged ones are fetched again from other nodes
+    /// Make every node check all of its history files; damaged ones are fetched again from other
+    /// nodes
     Verify(ClientArgs),
 }
 
@@ -100,9 +113,16 @@ impl TimeRange {
     /// Resolves `--from` and `--to` against the current time.
     fn new(from: TimeArg, to: TimeArg, zone: &TimeZone) -> Result<Self, CliError> {
         let now = clock::now();
-        let range = Self { from_ms: from.unix_ms(now, zone)?, to_ms: to.unix_ms(now, zone)? };
+        let range = Self {
+            from_ms: from.unix_ms(now, zone)?,
+            to_ms: to.unix_ms(now, zone)?,
+        };
         if range.from_ms >= range.to_ms {
-            return Err(CliError::usage(ErrorCode::BadRequest, "--from must be before --to", "use an earlier time, such as --from -1d"));
+            return Err(CliError::usage(
+                ErrorCode::BadRequest,
+                "--from must be before --to",
+                "use an earlier time, such as --from -1d",
+            ));
         }
         Ok(range)
     }
@@ -120,11 +140,14 @@ pub(crate) async fn run(args: HistoryArgs) -> Result<(), CliError> {
         None => {}
     }
     check_names(&args.tags)?;
-    let needs_zone = args.from.is_local() || args.to.is_local() || args.every.is_some_and(wide::is_whole_days);
+    let needs_zone =
+        args.from.is_local() || args.to.is_local() || args.every.is_some_and(wide::is_whole_days);
     let zone = args.zone.select(&args.client, needs_zone).await?;
     let range = TimeRange::new(args.from, args.to, &zone)?;
     let is_text = !args.csv && !args.client.json;
-    let points_max = args.points.unwrap_or(if is_text { POINTS_DEFAULT } else { 0 });
+    let points_max = args
+        .points
+        .unwrap_or(if is_text { POINTS_DEFAULT } else { 0 });
     let request = v1::QueryHistoryRequest {
         selectors: args.tags.clone(),
         from_unix_ms: range.from_ms,
@@ -133,9 +156,20 @@ pub(crate) async fn run(args: HistoryArgs) -> Result<(), CliError> {
         ..Default::default()
     };
     let client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if args.follow {
-        return follow::run(&client, v1::QueryHistoryRequest { to_unix_ms: 0, points_max: 0, ..request }, output).await;
+        return follow::run(
+            &client,
+            v1::QueryHistoryRequest {
+                to_unix_ms: 0,
+                points_max: 0,
+                ..request
+            },
+            output,
+        )
+        .await;
     }
     if let (true, Some(every_ms)) = (args.wide, args.every) {
         return wide::run(&client, &request, every_ms, &zone, output).await;
@@ -144,54 +178,107 @@ pub(crate) async fn run(args: HistoryArgs) -> Result<(), CliError> {
         let mut tags = BTreeSet::new();
         let mut formatter = csv::Formatter::new(points_max > 0);
         let mut print = |message: v1::TagHistory| {
-            // Print the header only with the first result, so that a rejected request prints no CSV.
+            // Print the header only with the first result, so that a rejected request prints no
+            // CSV.
             if tags.is_empty() {
                 output.text(csv::HEADER)?;
             }
-            output.text(&formatter.lines(&message).ok_or_else(|| bad_response(&"inconsistent column lengths"))?)?;
+            output.text(
+                &formatter
+                    .lines(&message)
+                    .ok_or_else(|| bad_response(&"inconsistent column lengths"))?,
+            )?;
             tags.insert(message.tag);
             Ok(())
         };
-        query(&client, &request, |response| response.tags.into_iter().try_for_each(&mut print)).await?;
-        return check_all_matched(&args.tags, &tags.iter().map(String::as_str).collect::<Vec<_>>());
+        query(&client, &request, |response| {
+            response.tags.into_iter().try_for_each(&mut print)
+        })
+        .await?;
+        return check_all_matched(
+            &args.tags,
+            &tags.iter().map(String::as_str).collect::<Vec<_>>(),
+        );
     }
     let mut results: Vec<TagResult> = vec![];
     let mut gather = |message: v1::TagHistory| {
         if results.last().is_none_or(|last| last.tag != message.tag) {
-            results.push(TagResult { tag: message.tag.clone(), runs: vec![], gaps: message.gaps.clone() });
+            results.push(TagResult {
+                tag: message.tag.clone(),
+                runs: vec![],
+                gaps: message.gaps.clone(),
+            });
         }
         if let (Some(last), false) = (results.last_mut(), message.quality.is_empty()) {
             last.runs.push(message);
         }
         Ok(())
     };
-    query(&client, &request, |response| response.tags.into_iter().try_for_each(&mut gather)).await?;
-    check_all_matched(&args.tags, &results.iter().map(|result| result.tag.as_str()).collect::<Vec<_>>())?;
+    query(&client, &request, |response| {
+        response.tags.into_iter().try_for_each(&mut gather)
+    })
+    .await?;
+    check_all_matched(
+        &args.tags,
+        &results
+            .iter()
+            .map(|result| result.tag.as_str())
+            .collect::<Vec<_>>(),
+    )?;
     match results.as_slice() {
-        [one] if output.json && Series::parse(&args.tags[0]).is_ok() => output.json(&json::tag(one)?, JsonLayout::Document),
-        several if output.json => output.json(&several.iter().map(json::tag).collect::<Result<Vec<_>, _>>()?, JsonLayout::Document),
+        [one] if output.json && Series::parse(&args.tags[0]).is_ok() => {
+            output.json(&json::tag(one)?, JsonLayout::Document)
+        }
+        several if output.json => output.json(
+            &several
+                .iter()
+                .map(json::tag)
+                .collect::<Result<Vec<_>, _>>()?,
+            JsonLayout::Document,
+        ),
         [one] => show::one(one, range, output),
-        several => show::several(several, &last::values(&client, &request, several).await?, range, output),
+        several => show::several(
+            several,
+            &last::values(&client, &request, several).await?,
+            range,
+            output,
+        ),
     }
 }
 
 /// Fails if a selector matches none of the returned tags, which usually means a typo.
 fn check_all_matched(texts: &[String], tags: &[&str]) -> Result<(), CliError> {
-    let tags: Vec<TagPath> = tags.iter().filter_map(|tag| TagPath::parse(split_setpoint_suffix(tag).0).ok()).collect();
-    let matches_nothing =
-        |text: &&String| Selector::parse(split_setpoint_suffix(text).0).is_ok_and(|glob| !tags.iter().any(|tag| glob.matches(tag)));
-    let Some(text) = texts.iter().find(matches_nothing) else { return Ok(()) };
+    let tags: Vec<TagPath> = tags
+        .iter()
+        .filter_map(|tag| TagPath::parse(split_setpoint_suffix(tag).0).ok())
+        .collect();
+    let matches_nothing = |text: &&String| {
+        Selector::parse(split_setpoint_suffix(text).0)
+            .is_ok_and(|glob| !tags.iter().any(|tag| glob.matches(tag)))
+    };
+    let Some(text) = texts.iter().find(matches_nothing) else {
+        return Ok(());
+    };
     let remedy = "list the tags with `labkeeper get '**'`; for a tag that is not configured, use its full name or an earlier --from";
-    Err(CliError::failed_with(ErrorCode::UnknownTag, format!("no tag matches {text}"), remedy))
+    Err(CliError::failed_with(
+        ErrorCode::UnknownTag,
+        format!("no tag matches {text}"),
+        remedy,
+    ))
 }
 
 /// Validates the globs, with or without `@setpoint`, before any request is sent.
 fn check_names(texts: &[String]) -> Result<(), CliError> {
-    check_selectors(&texts.iter().map(|text| split_setpoint_suffix(text).0.to_owned()).collect::<Vec<_>>())
+    check_selectors(
+        &texts
+            .iter()
+            .map(|text| split_setpoint_suffix(text).0.to_owned())
+            .collect::<Vec<_>>(),
+    )
 }
 
-/// Queries any node and passes each message to `on_message` as it arrives. An interrupted response is not retried, because a part of it has
-/// already been passed on.
+/// Queries any node and passes each message to `on_message` as it arrives. An interrupted response
+/// is not retried, because a part of it has already been passed on.
 async fn query(
     client: &Client,
     request: &v1::QueryHistoryRequest,
@@ -199,17 +286,27 @@ async fn query(
 ) -> Result<(), CliError> {
     let mut messages = client
         .call(Retry::Idempotent, async |channel, _| {
-            let mut service = HistoryServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-            service.query_history(request.clone()).await.map(tonic::Response::into_inner)
+            let mut service =
+                HistoryServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+            service
+                .query_history(request.clone())
+                .await
+                .map(tonic::Response::into_inner)
         })
         .await?;
     let mut incomplete = BTreeSet::new();
     while let Some(message) = messages.message().await.map_err(stream_error)? {
         // CSV has no place for the reason of a gap.
-        for tag in message.tags.iter().filter(|tag| tag.gaps.iter().any(|gap| gap.reason() == v1::HistoryGapReason::NotHere)) {
+        for tag in message.tags.iter().filter(|tag| {
+            tag.gaps
+                .iter()
+                .any(|gap| gap.reason() == v1::HistoryGapReason::NotHere)
+        }) {
             let segment = tag.tag.split('/').next().unwrap_or_default();
             if incomplete.insert(segment.to_owned()) {
-                note(format!("warning: samples of {segment} may be missing; query again when all nodes have caught up"));
+                note(format!(
+                    "warning: samples of {segment} may be missing; query again when all nodes have caught up"
+                ));
             }
         }
         on_message(message)?;
@@ -217,9 +314,15 @@ async fn query(
     Ok(())
 }
 
-/// Converts an error in the middle of a response stream, keeping the node's own error if it sent one. The request is not retried.
+/// Converts an error in the middle of a response stream, keeping the node's own error if it sent
+/// one. The request is not retried.
 pub(super) fn stream_error(status: tonic::Status) -> CliError {
-    let interrupted = || CliError::failed(ErrorCode::NodeUnreachable, format!("the response was interrupted: {}", status.message()));
+    let interrupted = || {
+        CliError::failed(
+            ErrorCode::NodeUnreachable,
+            format!("the response was interrupted: {}", status.message()),
+        )
+    };
     Failure::node_error(&status).map_or_else(interrupted, |error| CliError::from_wire(&error))
 }
 
@@ -235,19 +338,34 @@ mod tests {
 
     #[test]
     fn node_error_in_a_stream_is_not_reported_as_unreachable() {
-        let rejected = stream_error(ApiError::new(ErrorCode::TooLarge, "these are more than 10 samples").into()).to_string();
-        assert!(rejected.starts_with("LAB5005 too_large: these are more than 10 samples; "), "{rejected}");
+        let rejected = stream_error(
+            ApiError::new(ErrorCode::TooLarge, "these are more than 10 samples").into(),
+        )
+        .to_string();
+        assert!(
+            rejected.starts_with("LAB5005 too_large: these are more than 10 samples; "),
+            "{rejected}"
+        );
         let interrupted = stream_error(tonic::Status::unavailable("broken pipe")).to_string();
-        assert!(interrupted.starts_with("LAB4009 node_unreachable: the response was interrupted: broken pipe"), "{interrupted}");
+        assert!(
+            interrupted
+                .starts_with("LAB4009 node_unreachable: the response was interrupted: broken pipe"),
+            "{interrupted}"
+        );
     }
 
     #[test]
     fn each_glob_must_match_a_tag() {
         let found = |texts: &[&str]| {
             let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
-            check_all_matched(&texts, &["cryo/a/t", "cryo/a/s@setpoint"]).map_err(|error| error.to_string())
+            check_all_matched(&texts, &["cryo/a/t", "cryo/a/s@setpoint"])
+                .map_err(|error| error.to_string())
         };
         assert_eq!(found(&["cryo/**", "cryo/a/t", "cryo/*/t@setpoint"]), Ok(()));
-        assert!(found(&["cryo/**", "crio/**"]).expect_err("a typo").starts_with("LAB3001 unknown_tag: no tag matches crio/**; "));
+        assert!(
+            found(&["cryo/**", "crio/**"])
+                .expect_err("a typo")
+                .starts_with("LAB3001 unknown_tag: no tag matches crio/**; ")
+        );
     }
 }

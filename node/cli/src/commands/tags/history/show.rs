@@ -21,16 +21,28 @@ const MULTI_TAG_WIDTH: usize = 32;
 pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Result<(), CliError> {
     let rows = rows(result)?;
     output.line(format!("{}  {}", result.tag, units(result)).trim_end())?;
-    output.line(sparkline::line(&rows, &result.gaps, range, SINGLE_TAG_WIDTH))?;
+    output.line(sparkline::line(
+        &rows,
+        &result.gaps,
+        range,
+        SINGLE_TAG_WIDTH,
+    ))?;
     let value_type = latest_type(result);
     if !rows.is_empty() {
         let (lowest, highest) = extent(&rows);
         let spread = highest - lowest;
         let is_aggregated = rows.iter().any(|row| row.min_max.is_some());
-        let header = if is_aggregated { row(["FROM", "MEAN", "MIN", "MAX", "QUALITY"]) } else { row(["TIME", "VALUE", "QUALITY"]) };
+        let header = if is_aggregated {
+            row(["FROM", "MEAN", "MIN", "MAX", "QUALITY"])
+        } else {
+            row(["TIME", "VALUE", "QUALITY"])
+        };
         let lines = rows.iter().map(|row| {
             let min_max_cells = is_aggregated.then(|| {
-                row.min_max.map_or_else(|| ["-".into(), "-".into()], |(min, max)| [min, max].map(|end| format_number(end, spread)))
+                row.min_max.map_or_else(
+                    || ["-".into(), "-".into()],
+                    |(min, max)| [min, max].map(|end| format_number(end, spread)),
+                )
             });
             let quality = row.quality.to_string();
             [time(row.time_ms), value_in_series(row, value_type, spread)]
@@ -39,10 +51,20 @@ pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Resul
                 .chain([quality])
                 .collect()
         });
-        output.table(&std::iter::once(header).chain(lines).collect::<Vec<Vec<String>>>())?;
+        output.table(
+            &std::iter::once(header)
+                .chain(lines)
+                .collect::<Vec<Vec<String>>>(),
+        )?;
     }
     result.gaps.iter().try_for_each(|gap| {
-        output.line(format!("gap  {} to {} ({}): {}", time(gap.from_unix_ms), time(gap.to_unix_ms), format_gap_duration(gap), gap.why))
+        output.line(format!(
+            "gap  {} to {} ({}): {}",
+            time(gap.from_unix_ms),
+            time(gap.to_unix_ms),
+            format_gap_duration(gap),
+            gap.why
+        ))
     })
 }
 
@@ -50,7 +72,12 @@ pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Resul
 ///
 /// # Errors
 /// As [`one`].
-pub(super) fn several(results: &[TagResult], last: &BTreeMap<String, String>, range: TimeRange, output: Output) -> Result<(), CliError> {
+pub(super) fn several(
+    results: &[TagResult],
+    last: &BTreeMap<String, String>,
+    range: TimeRange,
+    output: Output,
+) -> Result<(), CliError> {
     let mut lines = vec![row(["TAG", "", "MIN", "MAX", "LAST", "UNIT", "GAPS"])];
     for tag in results {
         let rows = rows(tag)?;
@@ -62,25 +89,44 @@ pub(super) fn several(results: &[TagResult], last: &BTreeMap<String, String>, ra
             format_number(max, max - min),
             last.get(&tag.tag)
                 .cloned()
-                .or_else(|| rows.last().filter(|row| row.min_max.is_none()).map(|row| value_in_series(row, latest_type(tag), max - min)))
+                .or_else(|| {
+                    rows.last()
+                        .filter(|row| row.min_max.is_none())
+                        .map(|row| value_in_series(row, latest_type(tag), max - min))
+                })
                 .unwrap_or_else(|| "-".to_owned()),
             units(tag),
-            if tag.gaps.is_empty() { String::new() } else { tag.gaps.len().to_string() },
+            if tag.gaps.is_empty() {
+                String::new()
+            } else {
+                tag.gaps.len().to_string()
+            },
         ]);
     }
     output.table(&lines)
 }
 
 fn rows(result: &TagResult) -> Result<Vec<Row<'_>>, CliError> {
-    let rows = |message| wire::rows(message).ok_or_else(|| bad_response(&"inconsistent column lengths"));
-    Ok(result.runs.iter().map(rows).collect::<Result<Vec<_>, _>>()?.concat())
+    let rows =
+        |message| wire::rows(message).ok_or_else(|| bad_response(&"inconsistent column lengths"));
+    Ok(result
+        .runs
+        .iter()
+        .map(rows)
+        .collect::<Result<Vec<_>, _>>()?
+        .concat())
 }
 
 /// Returns the lowest and the highest finite value; NaN if there is none.
 fn extent(rows: &[Row<'_>]) -> (f64, f64) {
     let bounds = |row: &Row<'_>| row.min_max.unwrap_or((row.value, row.value));
-    let finite_bounds = rows.iter().map(bounds).filter(|(min, max)| min.is_finite() && max.is_finite());
-    finite_bounds.fold((f64::NAN, f64::NAN), |(least, most), (min, max)| (least.min(min), most.max(max)))
+    let finite_bounds = rows
+        .iter()
+        .map(bounds)
+        .filter(|(min, max)| min.is_finite() && max.is_finite());
+    finite_bounds.fold((f64::NAN, f64::NAN), |(least, most), (min, max)| {
+        (least.min(min), most.max(max))
+    })
 }
 
 /// Returns the unit, such as "K", or "K, then degC" if the configuration changed.
@@ -102,15 +148,30 @@ pub(super) fn value(row: &Row<'_>, value_type: &str) -> String {
 
 fn value_in_series(row: &Row<'_>, value_type: &str, spread: f64) -> String {
     let is_bool = value_type == "bool" && row.min_max.is_none() && row.value.is_finite();
-    row.text.map_or_else(|| if is_bool { (row.value != 0.0).to_string() } else { format_number(row.value, spread) }, str::to_owned)
+    row.text.map_or_else(
+        || {
+            if is_bool {
+                (row.value != 0.0).to_string()
+            } else {
+                format_number(row.value, spread)
+            }
+        },
+        str::to_owned,
+    )
 }
 
 fn format_number(number: f64, spread: f64) -> String {
-    if number.is_nan() { "-".to_owned() } else { number_to_text(number, spread) }
+    if number.is_nan() {
+        "-".to_owned()
+    } else {
+        number_to_text(number, spread)
+    }
 }
 
 fn format_gap_duration(gap: &v1::HistoryGap) -> String {
-    span(Duration::from_millis(u64::try_from(gap.to_unix_ms.saturating_sub(gap.from_unix_ms)).unwrap_or(0)))
+    span(Duration::from_millis(
+        u64::try_from(gap.to_unix_ms.saturating_sub(gap.from_unix_ms)).unwrap_or(0),
+    ))
 }
 
 #[cfg(test)]
@@ -120,8 +181,26 @@ mod tests {
 
     #[test]
     fn bool_is_shown_as_true_or_false_and_its_mean_as_a_number() {
-        let row = |value, min_max| Row { time_ms: 0, value, min_max, text: None, quality: Quality::Good };
-        let shown = [row(1.0, None), row(0.0, None), row(f64::NAN, None), row(0.25, Some((0.0, 1.0)))].map(|row| value(&row, "bool"));
-        assert_eq!((shown, value(&row(1.0, None), "u16")), (["true", "false", "-", "0.25"].map(str::to_owned), "1".to_owned()));
+        let row = |value, min_max| Row {
+            time_ms: 0,
+            value,
+            min_max,
+            text: None,
+            quality: Quality::Good,
+        };
+        let shown = [
+            row(1.0, None),
+            row(0.0, None),
+            row(f64::NAN, None),
+            row(0.25, Some((0.0, 1.0))),
+        ]
+        .map(|row| value(&row, "bool"));
+        assert_eq!(
+            (shown, value(&row(1.0, None), "u16")),
+            (
+                ["true", "false", "-", "0.25"].map(str::to_owned),
+                "1".to_owned()
+            )
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Parses time arguments: `-1h` or `1h` (both an hour ago), `now`, `2026-12-01`, `2026-12-01T08:00`, `2026-12-01T08:00:00+01:00`.
+//! Parses time arguments: `-1h` or `1h` (both an hour ago), `now`, `2026-12-01`,
+//! `2026-12-01T08:00`, `2026-12-01T08:00:00+01:00`.
 
 use crate::error::CliError;
 use jiff::civil::{DateTime, Time};
@@ -23,15 +24,24 @@ impl TimeArg {
         matches!(self, Self::Local(_))
     }
 
-    /// Converts the argument to Unix milliseconds. Fails for a local time that a change of the clocks skips or repeats.
+    /// Converts the argument to Unix milliseconds. Fails for a local time that a change of the
+    /// clocks skips or repeats.
     pub(super) fn unix_ms(self, now: Timestamp, zone: &TimeZone) -> Result<i64, CliError> {
         match self {
-            Self::Ago(since) => Ok(Timestamp(now.0.saturating_sub(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX))).as_millis()),
+            Self::Ago(since) => Ok(Timestamp(
+                now.0
+                    .saturating_sub(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)),
+            )
+            .as_millis()),
             Self::At(time) => Ok(time.as_millis()),
             Self::Local(local) => {
                 let candidates = zone.to_ambiguous_timestamp(local);
                 // A date means the start of its day, even where the clocks change at midnight.
-                let time = if local.time() == Time::midnight() { candidates.compatible() } else { candidates.unambiguous() };
+                let time = if local.time() == Time::midnight() {
+                    candidates.compatible()
+                } else {
+                    candidates.unambiguous()
+                };
                 time.map(jiff::Timestamp::as_millisecond).map_err(|_| {
                     let message = format!("{local} occurs twice or not at all in this time zone, because the clocks change");
                     CliError::usage(ErrorCode::BadRequest, message, "add its UTC offset, such as +01:00")
@@ -46,15 +56,31 @@ impl FromStr for TimeArg {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let ago = |since: &str| humantime::parse_duration(since).ok().map(Self::Ago);
-        let absolute = |time: jiff::Timestamp| i64::try_from(time.as_nanosecond()).ok().map(|nanos| Self::At(Timestamp(nanos)));
+        let absolute = |time: jiff::Timestamp| {
+            i64::try_from(time.as_nanosecond())
+                .ok()
+                .map(|nanos| Self::At(Timestamp(nanos)))
+        };
         // A timestamp can hold every time of these years.
-        let local = || text.parse::<DateTime>().ok().filter(|local| (1678..2262).contains(&local.year())).map(Self::Local);
+        let local = || {
+            text.parse::<DateTime>()
+                .ok()
+                .filter(|local| (1678..2262).contains(&local.year()))
+                .map(Self::Local)
+        };
         let parsed = match text.strip_prefix('-') {
             Some(since) => ago(since),
             None if text == "now" => Some(Self::Ago(Duration::ZERO)),
-            None => text.parse().ok().and_then(absolute).or_else(local).or_else(|| ago(text)),
+            None => text
+                .parse()
+                .ok()
+                .and_then(absolute)
+                .or_else(local)
+                .or_else(|| ago(text)),
         };
-        parsed.ok_or_else(|| "expected a time such as -1h, -7d, 2026-12-01 or 2026-12-01T08:00".to_owned())
+        parsed.ok_or_else(|| {
+            "expected a time such as -1h, -7d, 2026-12-01 or 2026-12-01T08:00".to_owned()
+        })
     }
 }
 
@@ -65,7 +91,10 @@ mod tests {
     #[test]
     fn relative_and_absolute_times_are_parsed() {
         let now = Timestamp::from_millis(1_772_366_400_000);
-        let at = |text: &str| text.parse::<TimeArg>().map(|when| super::super::time(when.unix_ms(now, &TimeZone::UTC).expect("a time")));
+        let at = |text: &str| {
+            text.parse::<TimeArg>()
+                .map(|when| super::super::time(when.unix_ms(now, &TimeZone::UTC).expect("a time")))
+        };
         for (text, expected) in [
             ("now", "2026-03-01T12:00:00Z"),
             ("-1h", "2026-03-01T11:00:00Z"),
@@ -80,7 +109,15 @@ mod tests {
         ] {
             assert_eq!(at(text).as_deref(), Ok(expected), "{text}");
         }
-        for bad in ["", "-", "2026", "-1x", "yesterday", "2026-13-01", "01.02.2026"] {
+        for bad in [
+            "",
+            "-",
+            "2026",
+            "-1x",
+            "yesterday",
+            "2026-13-01",
+            "01.02.2026",
+        ] {
             assert!(at(bad).is_err(), "{bad}");
         }
     }
@@ -88,10 +125,25 @@ mod tests {
     #[test]
     fn zone_applies_only_to_times_without_an_offset() {
         let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a zone");
-        let at = |text: &str| text.parse::<TimeArg>().expect("a time").unix_ms(Timestamp(0), &berlin).ok().map(super::super::time);
-        assert_eq!(at("2025-07-01T14:00").as_deref(), Some("2025-07-01T12:00:00Z"));
+        let at = |text: &str| {
+            text.parse::<TimeArg>()
+                .expect("a time")
+                .unix_ms(Timestamp(0), &berlin)
+                .ok()
+                .map(super::super::time)
+        };
+        assert_eq!(
+            at("2025-07-01T14:00").as_deref(),
+            Some("2025-07-01T12:00:00Z")
+        );
         assert_eq!(at("2025-12-01").as_deref(), Some("2025-11-30T23:00:00Z"));
-        assert_eq!(at("2025-07-01T14:00Z").as_deref(), Some("2025-07-01T14:00:00Z"));
-        assert_eq!(["2025-03-30T02:30", "2025-10-26T02:30"].map(at), [None, None]);
+        assert_eq!(
+            at("2025-07-01T14:00Z").as_deref(),
+            Some("2025-07-01T14:00:00Z")
+        );
+        assert_eq!(
+            ["2025-03-30T02:30", "2025-10-26T02:30"].map(at),
+            [None, None]
+        );
     }
 }

@@ -7,8 +7,20 @@ use labkeeper_proto::v1;
 use serde::Serialize;
 
 /// The columns of a CSV export, which has one row for each version.
-pub(super) const CSV_HEADER: [&str; 12] =
-    ["time", "end", "kind", "number", "revision", "written_by", "written", "about", "pinned", "text", "detail", "trend"];
+pub(super) const CSV_HEADER: [&str; 12] = [
+    "time",
+    "end",
+    "kind",
+    "number",
+    "revision",
+    "written_by",
+    "written",
+    "about",
+    "pinned",
+    "text",
+    "detail",
+    "trend",
+];
 
 /// One version as JSON. Its keys are stable.
 #[derive(Debug, Serialize)]
@@ -24,7 +36,13 @@ struct VersionJson {
 
 impl VersionJson {
     fn new(content: Option<v1::NoteContent>, written_by: String, written_ms: i64) -> Self {
-        let v1::NoteContent { text, at_unix_ms, end_unix_ms, about, trend } = content.unwrap_or_default();
+        let v1::NoteContent {
+            text,
+            at_unix_ms,
+            end_unix_ms,
+            about,
+            trend,
+        } = content.unwrap_or_default();
         let time = |unix_ms: i64| value::time(Timestamp::from_millis(unix_ms));
         Self {
             time: time(at_unix_ms.unwrap_or(written_ms)),
@@ -39,13 +57,21 @@ impl VersionJson {
 
     /// Returns the time or the span, to the second.
     fn span(&self) -> String {
-        let times: Vec<String> = [&self.time].into_iter().chain(&self.end).map(|time| to_seconds(time)).collect();
+        let times: Vec<String> = [&self.time]
+            .into_iter()
+            .chain(&self.end)
+            .map(|time| to_seconds(time))
+            .collect();
         times.join(" to ")
     }
 
     /// Returns the text, indented.
     fn body(&self) -> String {
-        self.text.lines().map(|line| format!("    {}", printable(line))).collect::<Vec<_>>().join("\n")
+        self.text
+            .lines()
+            .map(|line| format!("    {}", printable(line)))
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 }
 
@@ -65,7 +91,9 @@ pub(super) struct EntryJson {
 
 impl From<v1::LogbookEntry> for EntryJson {
     fn from(entry: v1::LogbookEntry) -> Self {
-        let version = |version: v1::NoteVersion| VersionJson::new(version.content, version.author, version.written_unix_ms);
+        let version = |version: v1::NoteVersion| {
+            VersionJson::new(version.content, version.author, version.written_unix_ms)
+        };
         Self {
             kind: entry.kind,
             number: entry.number,
@@ -84,14 +112,30 @@ impl EntryJson {
     pub(super) fn describe(&self) -> String {
         let parts = [
             self.current.span(),
-            if self.kind == "note" { format!("note {}", self.number) } else { self.kind.clone() },
+            if self.kind == "note" {
+                format!("note {}", self.number)
+            } else {
+                self.kind.clone()
+            },
             self.author.clone(),
             self.current.about.join(", "),
             self.detail.clone(),
-            if self.pinned { "PINNED".to_owned() } else { String::new() },
-            if self.earlier.is_empty() { String::new() } else { format!("edited by {}", self.current.written_by) },
+            if self.pinned {
+                "PINNED".to_owned()
+            } else {
+                String::new()
+            },
+            if self.earlier.is_empty() {
+                String::new()
+            } else {
+                format!("edited by {}", self.current.written_by)
+            },
         ];
-        let heading = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("  ");
+        let heading = parts
+            .into_iter()
+            .filter(|part| !part.is_empty())
+            .collect::<Vec<_>>()
+            .join("  ");
         format!("{}\n{}", printable(&heading), self.current.body())
     }
 
@@ -102,18 +146,28 @@ impl EntryJson {
             lines.push(format!("trend: {}", printable(&self.current.trend)));
         }
         for (index, version) in self.earlier.iter().enumerate().rev() {
-            let heading = format!("revision {}, written by {} at {}", index + 1, version.written_by, to_seconds(&version.written));
+            let heading = format!(
+                "revision {}, written by {} at {}",
+                index + 1,
+                version.written_by,
+                to_seconds(&version.written)
+            );
             lines.extend([printable(&heading), version.body()]);
         }
         lines.join("\n")
     }
 
-    /// Returns one row for each version, oldest first. No cell is a formula in a spreadsheet, and all times have the same precision.
+    /// Returns one row for each version, oldest first. No cell is a formula in a spreadsheet, and
+    /// all times have the same precision.
     pub(super) fn csv_rows(&self) -> Vec<[String; 12]> {
         let row = |(index, version): (usize, &VersionJson)| {
             [
                 value::to_milliseconds(&version.time),
-                version.end.as_deref().map(value::to_milliseconds).unwrap_or_default(),
+                version
+                    .end
+                    .as_deref()
+                    .map(value::to_milliseconds)
+                    .unwrap_or_default(),
                 self.kind.clone(),
                 self.number.to_string(),
                 (index + 1).to_string(),
@@ -126,18 +180,33 @@ impl EntryJson {
                 escape_cell(&version.trend),
             ]
         };
-        self.earlier.iter().chain([&self.current]).enumerate().map(row).collect()
+        self.earlier
+            .iter()
+            .chain([&self.current])
+            .enumerate()
+            .map(row)
+            .collect()
     }
 }
 
 /// Removes the fraction of a second from a time in UTC.
 fn to_seconds(time: &str) -> String {
-    time.split_once('.').map_or_else(|| time.to_owned(), |(seconds, _)| format!("{seconds}Z"))
+    time.split_once('.')
+        .map_or_else(|| time.to_owned(), |(seconds, _)| format!("{seconds}Z"))
 }
 
-/// Replaces control characters, so that a user's text cannot send commands to the reader's terminal.
+/// Replaces control characters, so that a user's text cannot send commands to the reader's
+/// terminal.
 fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() && c != '\t' { char::REPLACEMENT_CHARACTER } else { c }).collect()
+    text.chars()
+        .map(|c| {
+            if c.is_control() && c != '\t' {
+                char::REPLACEMENT_CHARACTER
+            } else {
+                c
+            }
+        })
+        .collect()
 }
 
 #[cfg(test)]
@@ -147,7 +216,12 @@ mod tests {
     fn entry() -> EntryJson {
         let content = |text: &str| {
             let about = vec!["cryo/chiller-1".to_owned()];
-            Some(v1::NoteContent { text: text.to_owned(), at_unix_ms: Some(1_500), about, ..Default::default() })
+            Some(v1::NoteContent {
+                text: text.to_owned(),
+                at_unix_ms: Some(1_500),
+                about,
+                ..Default::default()
+            })
         };
         EntryJson::from(v1::LogbookEntry {
             kind: "note".into(),
@@ -158,7 +232,11 @@ mod tests {
             detail: String::new(),
             written_by: "bob".into(),
             written_unix_ms: 3_000,
-            earlier: vec![v1::NoteVersion { content: content("=1+1"), author: "ann".into(), written_unix_ms: 2_000 }],
+            earlier: vec![v1::NoteVersion {
+                content: content("=1+1"),
+                author: "ann".into(),
+                written_unix_ms: 2_000,
+            }],
             restore: 0,
         })
     }
@@ -174,15 +252,28 @@ mod tests {
     #[test]
     fn csv_has_every_version_and_no_formula() {
         let rows = entry().csv_rows();
-        assert_eq!(rows.iter().map(|row| (row[4].as_str(), row[5].as_str())).collect::<Vec<_>>(), [("1", "ann"), ("2", "bob")]);
+        assert_eq!(
+            rows.iter()
+                .map(|row| (row[4].as_str(), row[5].as_str()))
+                .collect::<Vec<_>>(),
+            [("1", "ann"), ("2", "bob")]
+        );
         assert_eq!(rows[0][9], "'=1+1");
     }
 
     #[test]
     fn json_keys_are_stable() {
         let json = serde_json::to_value(entry()).expect("JSON");
-        let mut keys: Vec<&str> = json.as_object().expect("an object").keys().map(String::as_str).collect();
+        let mut keys: Vec<&str> = json
+            .as_object()
+            .expect("an object")
+            .keys()
+            .map(String::as_str)
+            .collect();
         keys.sort_unstable();
-        assert_eq!(keys.join(" "), "about author detail earlier end kind number pinned revision text time trend written written_by");
+        assert_eq!(
+            keys.join(" "),
+            "about author detail earlier end kind number pinned revision text time trend written written_by"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! `labkeeper logbook export` and `prune`. Pruning deletes a note only after its export has reached the disk.
+//! `labkeeper logbook export` and `prune`. Pruning deletes a note only after its export has reached
+//! the disk.
 
 use super::entry::{CSV_HEADER, EntryJson};
 use super::{FilterArgs, TimeArg, ZoneArgs, fetch_page, warn_of_audit_gap, warn_of_unknown_names};
@@ -74,37 +75,85 @@ pub(super) async fn export(args: ExportArgs) -> Result<(), CliError> {
 
 pub(super) async fn prune(args: PruneArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let output = Output { json: args.client.json };
-    let [before_unix_ms] = args.zone.unix_ms(&args.client, [Some(args.before)]).await?.map(Option::unwrap_or_default);
-    let query = v1::ListLogbookRequest { kinds: vec!["note".to_owned()], to_unix_ms: Some(before_unix_ms), ..Default::default() };
+    let output = Output {
+        json: args.client.json,
+    };
+    let [before_unix_ms] = args
+        .zone
+        .unix_ms(&args.client, [Some(args.before)])
+        .await?
+        .map(Option::unwrap_or_default);
+    let query = v1::ListLogbookRequest {
+        kinds: vec!["note".to_owned()],
+        to_unix_ms: Some(before_unix_ms),
+        ..Default::default()
+    };
     let (mut entries, exported_log_index) = fetch_all(&client, query).await?;
-    let end_ms = |entry: &v1::LogbookEntry| entry.content.as_ref().and_then(|content| content.end_unix_ms);
+    let end_ms = |entry: &v1::LogbookEntry| {
+        entry
+            .content
+            .as_ref()
+            .and_then(|content| content.end_unix_ms)
+    };
     entries.retain(|entry| !entry.pinned && end_ms(entry).is_none_or(|end| end < before_unix_ms));
     let count = entries.len();
     if count == 0 {
         let remedy = "choose a later time; pinned notes are never deleted";
-        return Err(CliError::failed_with(ErrorCode::UnknownNote, "no note ended before that time", remedy));
+        return Err(CliError::failed_with(
+            ErrorCode::UnknownNote,
+            "no note ended before that time",
+            remedy,
+        ));
     }
     let file = args.out.display().to_string();
-    note(format!("notes to write to {file} and to delete from the site: {count}"));
+    note(format!(
+        "notes to write to {file} and to delete from the site: {count}"
+    ));
     args.consent.require()?;
     write_durably(&args.out, &encode(entries, args.format)?).map_err(|error| {
-        CliError::usage(ErrorCode::BadRequest, format!("{file}: {error}; no note was deleted"), "give a new file in a writable directory")
+        CliError::usage(
+            ErrorCode::BadRequest,
+            format!("{file}: {error}; no note was deleted"),
+            "give a new file in a writable directory",
+        )
     })?;
-    let request =
-        v1::PruneLogbookRequest { id: new_id(), before_unix_ms, exported_log_index, actor: args.client.actor(), reason: args.reason };
-    let call = async |channel, _| LogbookServiceClient::new(channel).prune_logbook(request.clone()).await.map(Response::into_inner);
-    let v1::PruneLogbookResponse { remaining, used_bytes } = client.call(Retry::Idempotent, call).await?;
+    let request = v1::PruneLogbookRequest {
+        id: new_id(),
+        before_unix_ms,
+        exported_log_index,
+        actor: args.client.actor(),
+        reason: args.reason,
+    };
+    let call = async |channel, _| {
+        LogbookServiceClient::new(channel)
+            .prune_logbook(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
+    let v1::PruneLogbookResponse {
+        remaining,
+        used_bytes,
+    } = client.call(Retry::Idempotent, call).await?;
     if output.json {
         let result = serde_json::json!({ "file": file, "exported": count, "remaining": remaining, "used_bytes": used_bytes });
         return output.json(&result, JsonLayout::Document);
     }
-    output.line(format!("notes exported to {file}: {count}; remaining in the site: {remaining} ({} KiB)", used_bytes.div_ceil(1_024)))
+    output.line(format!(
+        "notes exported to {file}: {count}; remaining in the site: {remaining} ({} KiB)",
+        used_bytes.div_ceil(1_024)
+    ))
 }
 
-/// Fetches all matching entries, oldest first. Also returns a log index whose changes all pages contain. Pages may come from several nodes.
-async fn fetch_all(client: &Client, query: v1::ListLogbookRequest) -> Result<(Vec<v1::LogbookEntry>, u64), CliError> {
-    let mut request = v1::ListLogbookRequest { limit: PAGE_SIZE, ..query };
+/// Fetches all matching entries, oldest first. Also returns a log index whose changes all pages
+/// contain. Pages may come from several nodes.
+async fn fetch_all(
+    client: &Client,
+    query: v1::ListLogbookRequest,
+) -> Result<(Vec<v1::LogbookEntry>, u64), CliError> {
+    let mut request = v1::ListLogbookRequest {
+        limit: PAGE_SIZE,
+        ..query
+    };
     let mut entries = Vec::new();
     let mut log_index = u64::MAX;
     let mut has_audit_gap = false;
@@ -142,7 +191,8 @@ fn encode(entries: Vec<v1::LogbookEntry>, format: ExportFormat) -> Result<String
         }
         Ok(bytes)
     };
-    let bytes = encode_all().map_err(|error| CliError::internal(format!("writing the export: {error}")))?;
+    let bytes =
+        encode_all().map_err(|error| CliError::internal(format!("writing the export: {error}")))?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
@@ -151,6 +201,9 @@ fn write_durably(path: &Path, text: &str) -> io::Result<()> {
     let mut file = File::create_new(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     File::open(directory)?.sync_all()
 }

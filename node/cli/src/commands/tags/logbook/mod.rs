@@ -128,13 +128,21 @@ pub(crate) async fn run(args: LogbookArgs) -> Result<(), CliError> {
 }
 
 async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
-    let request = v1::ListLogbookRequest { search, limit: args.limit, ..args.filter.into_request(&args.client).await? };
+    let request = v1::ListLogbookRequest {
+        search,
+        limit: args.limit,
+        ..args.filter.into_request(&args.client).await?
+    };
     let client = Client::new(&args.client)?;
     let mut response = fetch_page(&client, &request).await?;
     // A node ends a page early after a long search of the audit archive.
     while !response.next_page_token.is_empty() && response.entries.len() < request.limit as usize {
         let limit = request.limit - response.entries.len() as u32;
-        let next = v1::ListLogbookRequest { limit, page_token: response.next_page_token.clone(), ..request.clone() };
+        let next = v1::ListLogbookRequest {
+            limit,
+            page_token: response.next_page_token.clone(),
+            ..request.clone()
+        };
         let page = fetch_page(&client, &next).await?;
         response.entries.extend(page.entries);
         response.next_page_token = page.next_page_token;
@@ -145,50 +153,85 @@ async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
     if !response.next_page_token.is_empty() {
         note("older entries are not shown; raise --limit, or use `labkeeper logbook export`");
     }
-    let entries: Vec<EntryJson> = response.entries.into_iter().rev().map(EntryJson::from).collect();
-    let output = Output { json: args.client.json };
+    let entries: Vec<EntryJson> = response
+        .entries
+        .into_iter()
+        .rev()
+        .map(EntryJson::from)
+        .collect();
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
         return output.json(&entries, JsonLayout::Document);
     }
     if entries.is_empty() {
         note("no entries were found");
     }
-    entries.iter().try_for_each(|entry| output.line(entry.describe()))
+    entries
+        .iter()
+        .try_for_each(|entry| output.line(entry.describe()))
 }
 
 fn warn_of_audit_gap(has_gap: bool) {
     if has_gap {
-        note("warning: this node's audit archive has a gap, so reasons and comments may be missing; `labkeeper audit verify` names it");
+        note(
+            "warning: this node's audit archive has a gap, so reasons and comments may be missing; `labkeeper audit verify` names it",
+        );
     }
 }
 
 async fn show(args: &NumberArgs) -> Result<(), CliError> {
     let entry = EntryJson::from(fetch_note(&Client::new(&args.client)?, args.number).await?);
-    let output = Output { json: args.client.json };
-    if output.json { output.json(&entry, JsonLayout::Document) } else { output.line(entry.describe_with_versions()) }
+    let output = Output {
+        json: args.client.json,
+    };
+    if output.json {
+        output.json(&entry, JsonLayout::Document)
+    } else {
+        output.line(entry.describe_with_versions())
+    }
 }
 
-/// Prints the notes that are pinned to the devices of these tags on standard error, for the review of a write. A failure is only a warning,
-/// because the logbook must never prevent a write.
+/// Prints the notes that are pinned to the devices of these tags on standard error, for the review
+/// of a write. A failure is only a warning, because the logbook must never prevent a write.
 pub(crate) async fn print_pinned_notes(client: &Client, tags: &[&str]) {
-    let request = v1::ListLogbookRequest { pinned: true, limit: u32::MAX, ..Default::default() };
+    let request = v1::ListLogbookRequest {
+        pinned: true,
+        limit: u32::MAX,
+        ..Default::default()
+    };
     let device = |path: &str| path.split('/').nth(1).map(str::to_owned);
     let devices: BTreeSet<String> = tags.iter().copied().filter_map(device).collect();
     let is_relevant = |entry: &v1::LogbookEntry| {
-        entry.content.iter().flat_map(|content| &content.about).any(|path| device(path).is_some_and(|name| devices.contains(&name)))
+        entry
+            .content
+            .iter()
+            .flat_map(|content| &content.about)
+            .any(|path| device(path).is_some_and(|name| devices.contains(&name)))
     };
-    let call = async |channel, _| match LogbookServiceClient::new(channel).list_logbook(request.clone()).await {
+    let call = async |channel, _| match LogbookServiceClient::new(channel)
+        .list_logbook(request.clone())
+        .await
+    {
         // A node of an earlier version has no logbook, so its site has no notes.
         Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
         response => response.map(|response| response.into_inner().entries),
     };
     match client.call(Retry::Idempotent, call).await {
-        Ok(entries) => entries.into_iter().filter(is_relevant).for_each(|entry| note(EntryJson::from(entry).describe())),
-        Err(failure) => note(format!("the pinned notes could not be read: {}", CliError::from(failure))),
+        Ok(entries) => entries
+            .into_iter()
+            .filter(is_relevant)
+            .for_each(|entry| note(EntryJson::from(entry).describe())),
+        Err(failure) => note(format!(
+            "the pinned notes could not be read: {}",
+            CliError::from(failure)
+        )),
     }
 }
 
-/// Warns of each name in `--about` that selects no tag. It is not an error, because notes can name removed devices.
+/// Warns of each name in `--about` that selects no tag. It is not an error, because notes can name
+/// removed devices.
 async fn warn_of_unknown_names(client: &Client, names: &[String]) {
     for name in names {
         // The logbook ignores the segment of a device. A single word is a segment or a device.
@@ -196,20 +239,55 @@ async fn warn_of_unknown_names(client: &Client, names: &[String]) {
             Some((_, rest)) => vec![format!("*/{rest}")],
             None => vec![format!("{name}/*"), format!("*/{name}")],
         };
-        let request = v1::GetTagsRequest { selectors, page_size: 1, ..Default::default() };
-        let call = async |channel, _| TagServiceClient::new(channel).get_tags(request.clone()).await.map(Response::into_inner);
-        if client.call(Retry::Idempotent, call).await.is_ok_and(|response| response.tags.is_empty()) {
-            note(format!("warning: --about {name} matches no current tag, device or segment; check its spelling"));
+        let request = v1::GetTagsRequest {
+            selectors,
+            page_size: 1,
+            ..Default::default()
+        };
+        let call = async |channel, _| {
+            TagServiceClient::new(channel)
+                .get_tags(request.clone())
+                .await
+                .map(Response::into_inner)
+        };
+        if client
+            .call(Retry::Idempotent, call)
+            .await
+            .is_ok_and(|response| response.tags.is_empty())
+        {
+            note(format!(
+                "warning: --about {name} matches no current tag, device or segment; check its spelling"
+            ));
         }
     }
 }
 
-async fn fetch_page(client: &Client, request: &v1::ListLogbookRequest) -> Result<v1::ListLogbookResponse, Failure> {
-    let call = async |channel, _| LogbookServiceClient::new(channel).list_logbook(request.clone()).await.map(Response::into_inner);
+async fn fetch_page(
+    client: &Client,
+    request: &v1::ListLogbookRequest,
+) -> Result<v1::ListLogbookResponse, Failure> {
+    let call = async |channel, _| {
+        LogbookServiceClient::new(channel)
+            .list_logbook(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
     client.call(Retry::Idempotent, call).await
 }
 
 async fn fetch_note(client: &Client, number: u64) -> Result<v1::LogbookEntry, CliError> {
-    let response = fetch_page(client, &v1::ListLogbookRequest { number, ..Default::default() }).await?;
-    response.entries.into_iter().next().ok_or_else(|| CliError::failed(ErrorCode::UnknownNote, format!("the logbook has no note {number}")))
+    let response = fetch_page(
+        client,
+        &v1::ListLogbookRequest {
+            number,
+            ..Default::default()
+        },
+    )
+    .await?;
+    response.entries.into_iter().next().ok_or_else(|| {
+        CliError::failed(
+            ErrorCode::UnknownNote,
+            format!("the logbook has no note {number}"),
+        )
+    })
 }

@@ -1,4 +1,5 @@
-//! The commands that write notes: `labkeeper note`, and `labkeeper logbook edit`, `pin` and `unpin`.
+//! The commands that write notes: `labkeeper note`, and `labkeeper logbook edit`, `pin` and
+//! `unpin`.
 
 use super::entry::EntryJson;
 use super::{TimeArg, ZoneArgs, fetch_note};
@@ -14,7 +15,8 @@ use tonic::Response;
 
 /// Write a note in the logbook
 ///
-/// The note appears as a mark in trends. A pinned note also appears on its devices and in their setpoint reviews, until it is unpinned.
+/// The note appears as a mark in trends. A pinned note also appears on its devices and in their
+/// setpoint reviews, until it is unpinned.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NoteArgs {
     /// Plain text of at most 4,096 bytes
@@ -60,7 +62,8 @@ struct ContentOptions {
     /// Tags (segment/device/tag) or devices (segment/device) that the note is about
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     about: Vec<String>,
-    /// Time of the event or start of its span, such as -20m or 2026-12-01T08:00+01:00 [default for a new note: now]
+    /// Time of the event or start of its span, such as -20m or 2026-12-01T08:00+01:00 [default for
+    /// a new note: now]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<TimeArg>,
     /// End of the span, in the same formats or "now"
@@ -78,14 +81,26 @@ struct ContentOptions {
 
 impl ContentOptions {
     /// Returns `content` with the parts that these options replace.
-    async fn apply(&self, client: &ClientArgs, content: v1::NoteContent) -> Result<v1::NoteContent, CliError> {
+    async fn apply(
+        &self,
+        client: &ClientArgs,
+        content: v1::NoteContent,
+    ) -> Result<v1::NoteContent, CliError> {
         let [at, until] = self.zone.unix_ms(client, [self.at, self.until]).await?;
-        let query = |url: &str| url.split_once('?').map_or(url, |(_, query)| query).to_owned();
+        let query = |url: &str| {
+            url.split_once('?')
+                .map_or(url, |(_, query)| query)
+                .to_owned()
+        };
         Ok(v1::NoteContent {
             text: content.text,
             at_unix_ms: at.or(content.at_unix_ms),
             end_unix_ms: until.or(content.end_unix_ms),
-            about: if self.about.is_empty() { content.about } else { self.about.clone() },
+            about: if self.about.is_empty() {
+                content.about
+            } else {
+                self.about.clone()
+            },
             trend: self.trend.as_deref().map_or(content.trend, query),
         })
     }
@@ -97,21 +112,58 @@ impl ContentOptions {
 /// Fails if the site rejects the note or no node responds.
 pub(crate) async fn add(args: NoteArgs) -> Result<(), CliError> {
     if matches!(args.text.as_str(), "list" | "ls" | "search") {
-        let message = format!("`labkeeper note` only writes notes, and {:?} was not saved as one", args.text);
-        return Err(CliError::usage(ErrorCode::BadRequest, message, "read notes with `labkeeper logbook` or `labkeeper logbook search`"));
+        let message = format!(
+            "`labkeeper note` only writes notes, and {:?} was not saved as one",
+            args.text
+        );
+        return Err(CliError::usage(
+            ErrorCode::BadRequest,
+            message,
+            "read notes with `labkeeper logbook` or `labkeeper logbook search`",
+        ));
     }
-    let content = args.options.apply(&args.client, v1::NoteContent { text: args.text, ..Default::default() }).await?;
+    let content = args
+        .options
+        .apply(
+            &args.client,
+            v1::NoteContent {
+                text: args.text,
+                ..Default::default()
+            },
+        )
+        .await?;
     let id = args.options.id.unwrap_or_else(new_id);
-    let request = v1::AddNoteRequest { id, content: Some(content), pinned: args.pin, actor: args.client.actor() };
-    let call = async |channel, _| LogbookServiceClient::new(channel).add_note(request.clone()).await.map(Response::into_inner);
-    let response = Client::new(&args.client)?.call(Retry::Idempotent, call).await?;
+    let request = v1::AddNoteRequest {
+        id,
+        content: Some(content),
+        pinned: args.pin,
+        actor: args.client.actor(),
+    };
+    let call = async |channel, _| {
+        LogbookServiceClient::new(channel)
+            .add_note(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
+    let response = Client::new(&args.client)?
+        .call(Retry::Idempotent, call)
+        .await?;
     print_result(response, &args.client, "saved")
 }
 
 pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
     let options = &args.options;
-    if args.text.is_none() && options.about.is_empty() && options.at.is_none() && options.until.is_none() && options.trend.is_none() {
-        return Err(CliError::usage(ErrorCode::BadRequest, "no change was given", "give a new text, --about, --at, --until or --trend"));
+    if args.text.is_none()
+        && options.about.is_empty()
+        && options.at.is_none()
+        && options.until.is_none()
+        && options.trend.is_none()
+    {
+        return Err(CliError::usage(
+            ErrorCode::BadRequest,
+            "no change was given",
+            "give a new text, --about, --at, --until or --trend",
+        ));
     }
     let client = Client::new(&args.client)?;
     let stored = fetch_note(&client, args.number).await?;
@@ -120,9 +172,14 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
     if let Some(text) = args.text {
         content.text = text;
     }
-    // A repeated command finds its own change. Sending it again would be another request, because it is based on another revision.
+    // A repeated command finds its own change. Sending it again would be another request, because
+    // it is based on another revision.
     if content == previous {
-        return print_result(v1::NoteResponse { note: Some(stored) }, &args.client, "is unchanged");
+        return print_result(
+            v1::NoteResponse { note: Some(stored) },
+            &args.client,
+            "is unchanged",
+        );
     }
     let request = v1::EditNoteRequest {
         id: options.id.clone().unwrap_or_else(new_id),
@@ -137,18 +194,44 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
 
 pub(super) async fn set_pinned(args: PinArgs, pinned: bool) -> Result<(), CliError> {
     let id = args.id.unwrap_or_else(new_id);
-    let request = v1::EditNoteRequest { id, number: args.number, pinned: Some(pinned), actor: args.client.actor(), ..Default::default() };
+    let request = v1::EditNoteRequest {
+        id,
+        number: args.number,
+        pinned: Some(pinned),
+        actor: args.client.actor(),
+        ..Default::default()
+    };
     let response = send_edit(&Client::new(&args.client)?, &request).await?;
-    print_result(response, &args.client, if pinned { "pinned" } else { "unpinned" })
+    print_result(
+        response,
+        &args.client,
+        if pinned { "pinned" } else { "unpinned" },
+    )
 }
 
-async fn send_edit(client: &Client, request: &v1::EditNoteRequest) -> Result<v1::NoteResponse, CliError> {
-    let call = async |channel, _| LogbookServiceClient::new(channel).edit_note(request.clone()).await.map(Response::into_inner);
+async fn send_edit(
+    client: &Client,
+    request: &v1::EditNoteRequest,
+) -> Result<v1::NoteResponse, CliError> {
+    let call = async |channel, _| {
+        LogbookServiceClient::new(channel)
+            .edit_note(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
     Ok(client.call(Retry::Idempotent, call).await?)
 }
 
-fn print_result(response: v1::NoteResponse, client: &ClientArgs, change: &str) -> Result<(), CliError> {
+fn print_result(
+    response: v1::NoteResponse,
+    client: &ClientArgs,
+    change: &str,
+) -> Result<(), CliError> {
     let entry = EntryJson::from(response.note.ok_or_else(|| bad_response(&"missing note"))?);
     let output = Output { json: client.json };
-    if output.json { output.json(&entry, JsonLayout::Document) } else { output.line(format!("note {} {change}", entry.number)) }
+    if output.json {
+        output.json(&entry, JsonLayout::Document)
+    } else {
+        output.line(format!("note {} {change}", entry.number))
+    }
 }

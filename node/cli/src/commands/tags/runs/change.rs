@@ -70,11 +70,27 @@ pub(super) struct DeleteArgs {
 }
 
 pub(super) async fn stop(args: StopArgs) -> Result<(), CliError> {
-    let request = v1::StopRunRequest { id: args.id, actor: args.client.actor(), reason: args.reason };
-    let call = async |channel, _| service(channel).stop_run(request.clone()).await.map(Response::into_inner);
-    let run = Client::new(&args.client)?.call(Retry::Idempotent, call).await?.run.unwrap_or_default();
+    let request = v1::StopRunRequest {
+        id: args.id,
+        actor: args.client.actor(),
+        reason: args.reason,
+    };
+    let call = async |channel, _| {
+        service(channel)
+            .stop_run(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
+    let run = Client::new(&args.client)?
+        .call(Retry::Idempotent, call)
+        .await?
+        .run
+        .unwrap_or_default();
     if run.ended_unix_ns.is_none() && !args.client.json {
-        return Output { json: false }.line(format!("run {0} is stopping; `labkeeper runs wait {0}` waits for its cleanup", run.id));
+        return Output { json: false }.line(format!(
+            "run {0} is stopping; `labkeeper runs wait {0}` waits for its cleanup",
+            run.id
+        ));
     }
     print_state(&args.client, &run)
 }
@@ -83,7 +99,10 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let mut program = v1::ProgramInfo::default();
     if !args.parameters.is_empty() {
-        program = fetch_programs(&client, fetch(&client, args.id).await?.program).await?.pop().unwrap_or_default();
+        program = fetch_programs(&client, fetch(&client, args.id).await?.program)
+            .await?
+            .pop()
+            .unwrap_or_default();
     }
     let request = v1::EditRunRequest {
         id: args.id,
@@ -94,15 +113,40 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
         actor: args.client.actor(),
         reason: args.reason,
     };
-    let call = async |channel, _| service(channel).edit_run(request.clone()).await.map(Response::into_inner);
-    super::list::show(&args.client, &client.call(Retry::Idempotent, call).await?.run.unwrap_or_default())
+    let call = async |channel, _| {
+        service(channel)
+            .edit_run(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
+    super::list::show(
+        &args.client,
+        &client
+            .call(Retry::Idempotent, call)
+            .await?
+            .run
+            .unwrap_or_default(),
+    )
 }
 
 pub(super) async fn set_paused(args: PauseArgs, paused: bool) -> Result<(), CliError> {
-    let request =
-        v1::SetQueuePausedRequest { program: args.program, paused, request_id: new_id(), actor: args.client.actor(), reason: args.reason };
-    let call = async |channel, _| service(channel).set_queue_paused(request.clone()).await.map(Response::into_inner);
-    let cause = Client::new(&args.client)?.call(Retry::Idempotent, call).await?.pause_cause;
+    let request = v1::SetQueuePausedRequest {
+        program: args.program,
+        paused,
+        request_id: new_id(),
+        actor: args.client.actor(),
+        reason: args.reason,
+    };
+    let call = async |channel, _| {
+        service(channel)
+            .set_queue_paused(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
+    let cause = Client::new(&args.client)?
+        .call(Retry::Idempotent, call)
+        .await?
+        .pause_cause;
     if !paused && !cause.is_empty() {
         return Err(CliError::failed_with(
             ErrorCode::RunStateConflict,
@@ -110,24 +154,55 @@ pub(super) async fn set_paused(args: PauseArgs, paused: bool) -> Result<(), CliE
             "remove the cause, or edit or cancel that run",
         ));
     }
-    let output = Output { json: args.client.json };
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        return output.json(&json!({ "program": request.program, "paused": paused }), JsonLayout::Document);
+        return output.json(
+            &json!({ "program": request.program, "paused": paused }),
+            JsonLayout::Document,
+        );
     }
-    output.line(format!("the queue of {} is {}", request.program, if paused { "paused" } else { "resumed" }))
+    output.line(format!(
+        "the queue of {} is {}",
+        request.program,
+        if paused { "paused" } else { "resumed" }
+    ))
 }
 
 pub(super) async fn delete(args: DeleteArgs) -> Result<(), CliError> {
-    let (client, count) = (Client::new(&args.client)?, value::count(args.ids.len(), "run"));
+    let (client, count) = (
+        Client::new(&args.client)?,
+        value::count(args.ids.len(), "run"),
+    );
     for id in &args.ids {
         fetch(&client, *id).await?;
     }
-    note(format!("this permanently deletes {count}, with all rows, settings and steps"));
+    note(format!(
+        "this permanently deletes {count}, with all rows, settings and steps"
+    ));
     args.consent.require()?;
     for ids in args.ids.chunks(DELETED_RUNS_MAX) {
-        let request = v1::DeleteRunsRequest { ids: ids.to_vec(), actor: args.client.actor(), reason: args.reason.clone() };
-        client.call(Retry::Idempotent, async |channel, _| service(channel).delete_runs(request.clone()).await.map(drop)).await?;
+        let request = v1::DeleteRunsRequest {
+            ids: ids.to_vec(),
+            actor: args.client.actor(),
+            reason: args.reason.clone(),
+        };
+        client
+            .call(Retry::Idempotent, async |channel, _| {
+                service(channel)
+                    .delete_runs(request.clone())
+                    .await
+                    .map(drop)
+            })
+            .await?;
     }
-    let output = Output { json: args.client.json };
-    if output.json { output.json(&json!({ "deleted": args.ids }), JsonLayout::Document) } else { output.line(format!("deleted {count}")) }
+    let output = Output {
+        json: args.client.json,
+    };
+    if output.json {
+        output.json(&json!({ "deleted": args.ids }), JsonLayout::Document)
+    } else {
+        output.line(format!("deleted {count}"))
+    }
 }

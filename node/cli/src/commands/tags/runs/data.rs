@@ -50,13 +50,29 @@ fn service(channel: Channel) -> RunDataServiceClient<Channel> {
     RunDataServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
-/// Prints each row once, until the run has ended. The header is printed again when a column is added.
+/// Prints each row once, until the run has ended. The header is printed again when a column is
+/// added.
 pub(super) async fn follow(args: FollowArgs) -> Result<(), CliError> {
-    let (client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
-    let mut request = v1::ReadRunRowsRequest { run: args.id, first_row: args.from, without_arrays: !args.arrays, ..Default::default() };
+    let (client, output) = (
+        Client::new(&args.client)?,
+        Output {
+            json: args.client.json,
+        },
+    );
+    let mut request = v1::ReadRunRowsRequest {
+        run: args.id,
+        first_row: args.from,
+        without_arrays: !args.arrays,
+        ..Default::default()
+    };
     let mut printed_header = vec![];
     loop {
-        let call = async |channel, _| service(channel).read_run_rows(request.clone()).await.map(Response::into_inner);
+        let call = async |channel, _| {
+            service(channel)
+                .read_run_rows(request.clone())
+                .await
+                .map(Response::into_inner)
+        };
         let mut page = client.call(Retry::Idempotent, call).await?;
         page.columns.retain(|column| args.arrays || !column.array);
         let table = Table::new(page.columns).map_err(CliError::internal)?;
@@ -64,7 +80,15 @@ pub(super) async fn follow(args: FollowArgs) -> Result<(), CliError> {
             print_json(output, &table, request.first_row)?;
         } else {
             let header = csv::header(&table);
-            let lines = [if header == printed_header { vec![] } else { header.clone() }, csv::rows(&table)].concat();
+            let lines = [
+                if header == printed_header {
+                    vec![]
+                } else {
+                    header.clone()
+                },
+                csv::rows(&table),
+            ]
+            .concat();
             let is_escape = |c: char| c.is_control() && c != '\n' && output.is_interactive();
             output.text(&String::from_utf8_lossy(&lines).replace(is_escape, " "))?;
             printed_header = header;
@@ -80,10 +104,19 @@ pub(super) async fn follow(args: FollowArgs) -> Result<(), CliError> {
 }
 
 fn print_json(output: Output, table: &Table, first_row: u64) -> Result<(), CliError> {
-    let mut columns: Vec<_> = table.columns().iter().map(|column| (column, cells(column))).collect();
+    let mut columns: Vec<_> = table
+        .columns()
+        .iter()
+        .map(|column| (column, cells(column)))
+        .collect();
     for row in (first_row..).take(table.rows()) {
-        let values = columns.iter_mut().filter_map(|(column, cells)| Some((column.name.clone(), to_json(column, cells.next()??))));
-        output.json(&json!({ "row": row, "values": values.collect::<Map<String, Value>>() }), JsonLayout::Line)?;
+        let values = columns.iter_mut().filter_map(|(column, cells)| {
+            Some((column.name.clone(), to_json(column, cells.next()??)))
+        });
+        output.json(
+            &json!({ "row": row, "values": values.collect::<Map<String, Value>>() }),
+            JsonLayout::Line,
+        )?;
     }
     Ok(())
 }
@@ -99,20 +132,41 @@ fn to_json(column: &Column, cell: &[u8]) -> Value {
 
 /// Saves the rows. The file gets its name only when it is complete.
 pub(super) async fn download(args: DownloadArgs) -> Result<(), CliError> {
-    let path = args.out.unwrap_or_else(|| format!("run-{}.parquet", args.id).into());
-    let format = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+    let path = args
+        .out
+        .unwrap_or_else(|| format!("run-{}.parquet", args.id).into());
+    let format = path
+        .extension()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .to_lowercase();
     if !["parquet", "csv"].contains(&format.as_str()) {
         return Err(file_error(&path, &"the name must end in .parquet or .csv"));
     }
     if path.exists() {
         return Err(file_error(&path, &"the file already exists"));
     }
-    let (client, output) = (Client::new(&args.client)?, Output { json: args.client.json });
+    let (client, output) = (
+        Client::new(&args.client)?,
+        Output {
+            json: args.client.json,
+        },
+    );
     let partial = path.with_extension(format!("{format}.part"));
-    let request = v1::DownloadRunRequest { run: args.id, format };
-    let call = async |channel, _| service(channel).download_run(request.clone()).await.map(Response::into_inner);
+    let request = v1::DownloadRunRequest {
+        run: args.id,
+        format,
+    };
+    let call = async |channel, _| {
+        service(channel)
+            .download_run(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
     let chunks = client.call(Retry::Idempotent, call).await?;
-    let rows = save(chunks, &partial).await.inspect_err(|_| drop(fs::remove_file(&partial)))?;
+    let rows = save(chunks, &partial)
+        .await
+        .inspect_err(|_| drop(fs::remove_file(&partial)))?;
     fs::rename(&partial, &path).map_err(|error| file_error(&path, &error))?;
     let file = path.display().to_string();
     if output.json {
@@ -123,11 +177,15 @@ pub(super) async fn download(args: DownloadArgs) -> Result<(), CliError> {
 }
 
 /// Returns the number of rows.
-async fn save(mut chunks: Streaming<v1::DownloadRunResponse>, path: &Path) -> Result<u64, CliError> {
+async fn save(
+    mut chunks: Streaming<v1::DownloadRunResponse>,
+    path: &Path,
+) -> Result<u64, CliError> {
     let mut file = File::create(path).map_err(|error| file_error(path, &error))?;
     let (mut rows, mut noted_at) = (0, Instant::now());
     while let Some(chunk) = chunks.message().await.map_err(stream_error)? {
-        file.write_all(&chunk.data).map_err(|error| file_error(path, &error))?;
+        file.write_all(&chunk.data)
+            .map_err(|error| file_error(path, &error))?;
         rows = chunk.row_count;
         if noted_at.elapsed() >= PROGRESS_INTERVAL {
             note(format!("{} of {rows} rows", chunk.rows_done));
@@ -138,5 +196,9 @@ async fn save(mut chunks: Streaming<v1::DownloadRunResponse>, path: &Path) -> Re
 }
 
 fn file_error(path: &Path, problem: &dyn std::fmt::Display) -> CliError {
-    CliError::usage(ErrorCode::BadRequest, format!("{}: {problem}", path.display()), "name a new .parquet or .csv file with --out")
+    CliError::usage(
+        ErrorCode::BadRequest,
+        format!("{}: {problem}", path.display()),
+        "name a new .parquet or .csv file with --out",
+    )
 }

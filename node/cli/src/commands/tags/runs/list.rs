@@ -25,7 +25,8 @@ pub(super) struct ListArgs {
     /// Only runs of this user
     #[arg(long, value_name = "USER")]
     by: Option<String>,
-    /// Only runs whose parameter meets this condition, such as sample=A7 or 'top>=300'; may be repeated
+    /// Only runs whose parameter meets this condition, such as sample=A7 or 'top>=300'; may be
+    /// repeated
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
     /// Only runs that were requested from this time on, such as -7d or 2026-12-01
@@ -52,8 +53,12 @@ pub(super) struct QueueArgs {
 }
 
 pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
-    let times = args.zone.unix_ms(&args.client, [args.from, args.to]).await?;
-    let [since_unix_ns, until_unix_ns] = times.map(|time| time.map(|time| Timestamp::from_millis(time).0));
+    let times = args
+        .zone
+        .unix_ms(&args.client, [args.from, args.to])
+        .await?;
+    let [since_unix_ns, until_unix_ns] =
+        times.map(|time| time.map(|time| Timestamp::from_millis(time).0));
     let mut request = v1::ListRunsRequest {
         program: args.program.unwrap_or_default(),
         text,
@@ -70,9 +75,16 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let mut runs = Vec::new();
     loop {
-        let call = async |channel, _| service(channel).list_runs(request.clone()).await.map(Response::into_inner);
+        let call = async |channel, _| {
+            service(channel)
+                .list_runs(request.clone())
+                .await
+                .map(Response::into_inner)
+        };
         let page = client.call(Retry::Idempotent, call).await?;
-        request.limit = request.limit.saturating_sub(u32::try_from(page.runs.len()).unwrap_or(u32::MAX));
+        request.limit = request
+            .limit
+            .saturating_sub(u32::try_from(page.runs.len()).unwrap_or(u32::MAX));
         request.before_id = page.next_before_id;
         runs.extend(page.runs);
         if !page.warning.is_empty() {
@@ -82,9 +94,17 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
             break;
         }
     }
-    let (output, has_more) = (Output { json: args.client.json }, request.before_id != 0);
+    let (output, has_more) = (
+        Output {
+            json: args.client.json,
+        },
+        request.before_id != 0,
+    );
     if output.json {
-        return output.json(&json!({ "runs": runs.iter().map(to_json).collect::<Vec<_>>(), "more": has_more }), JsonLayout::Document);
+        return output.json(
+            &json!({ "runs": runs.iter().map(to_json).collect::<Vec<_>>(), "more": has_more }),
+            JsonLayout::Document,
+        );
     }
     if runs.is_empty() {
         return output.line("no runs were found");
@@ -99,10 +119,30 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
 fn table(runs: &[v1::RunRecord]) -> Vec<Vec<String>> {
     let cells = |run: &v1::RunRecord| {
         let (id, rows) = (run.id.to_string(), run.rows.to_string());
-        row([&id, &state(run), &program(run), &run.label, &run.user, &display_time(run.requested_unix_ns), &rows, &parameters(run)])
+        row([
+            &id,
+            &state(run),
+            &program(run),
+            &run.label,
+            &run.user,
+            &display_time(run.requested_unix_ns),
+            &rows,
+            &parameters(run),
+        ])
     };
-    let header = row(["ID", "STATE", "PROGRAM", "LABEL", "USER", "REQUESTED", "ROWS", "PARAMETERS"]);
-    std::iter::once(header).chain(runs.iter().map(cells)).collect()
+    let header = row([
+        "ID",
+        "STATE",
+        "PROGRAM",
+        "LABEL",
+        "USER",
+        "REQUESTED",
+        "ROWS",
+        "PARAMETERS",
+    ]);
+    std::iter::once(header)
+        .chain(runs.iter().map(cells))
+        .collect()
 }
 
 fn display_time(unix_ns: i64) -> String {
@@ -123,22 +163,40 @@ pub(super) fn state(run: &v1::RunRecord) -> String {
 }
 
 fn program(run: &v1::RunRecord) -> String {
-    if run.program.is_empty() { "-".to_owned() } else { format!("{}/{}", run.segment, run.program) }
+    if run.program.is_empty() {
+        "-".to_owned()
+    } else {
+        format!("{}/{}", run.segment, run.program)
+    }
 }
 
 fn parameters(run: &v1::RunRecord) -> String {
     let describe = |parameter: &v1::RunParameter| {
         let value = value::to_text(decode(parameter.value.as_ref()).as_ref());
-        format!("{}={value} {}", parameter.name, parameter.unit).trim_end().to_owned()
+        format!("{}={value} {}", parameter.name, parameter.unit)
+            .trim_end()
+            .to_owned()
     };
-    run.parameters.iter().map(describe).collect::<Vec<String>>().join(", ")
+    run.parameters
+        .iter()
+        .map(describe)
+        .collect::<Vec<String>>()
+        .join(", ")
 }
 
 /// Returns a record as JSON. Its keys are stable.
 pub(super) fn to_json(run: &v1::RunRecord) -> serde_json::Value {
     let time = |unix_ns: i64| value::time(Timestamp(unix_ns));
-    let values = run.parameters.iter().map(|found| (found.name.clone(), value::to_json(decode(found.value.as_ref()).as_ref())));
-    let units = run.parameters.iter().map(|found| (found.name.clone(), json!(found.unit)));
+    let values = run.parameters.iter().map(|found| {
+        (
+            found.name.clone(),
+            value::to_json(decode(found.value.as_ref()).as_ref()),
+        )
+    });
+    let units = run
+        .parameters
+        .iter()
+        .map(|found| (found.name.clone(), json!(found.unit)));
     json!({
         "id": run.id,
         "program": run.program,
@@ -179,18 +237,39 @@ pub(super) fn show(args: &ClientArgs, run: &v1::RunRecord) -> Result<(), CliErro
         ("reason", run.reason.clone()),
         ("code", run.code.clone()),
         ("requested", display_time(run.requested_unix_ns)),
-        ("started", run.started_unix_ns.map(display_time).unwrap_or_default()),
-        ("ended", run.ended_unix_ns.map(display_time).unwrap_or_default()),
+        (
+            "started",
+            run.started_unix_ns.map(display_time).unwrap_or_default(),
+        ),
+        (
+            "ended",
+            run.ended_unix_ns.map(display_time).unwrap_or_default(),
+        ),
         ("rows", run.rows.to_string()),
     ];
-    output.table(&fields.iter().filter(|(_, text)| !text.is_empty()).map(|(name, text)| row([name, text])).collect::<Vec<_>>())
+    output.table(
+        &fields
+            .iter()
+            .filter(|(_, text)| !text.is_empty())
+            .map(|(name, text)| row([name, text]))
+            .collect::<Vec<_>>(),
+    )
 }
 
 pub(super) async fn queues(args: QueueArgs) -> Result<(), CliError> {
-    let programs = fetch_programs(&Client::new(&args.client)?, args.program.unwrap_or_default()).await?;
-    let output = Output { json: args.client.json };
+    let programs = fetch_programs(
+        &Client::new(&args.client)?,
+        args.program.unwrap_or_default(),
+    )
+    .await?;
+    let output = Output {
+        json: args.client.json,
+    };
     if output.json {
-        return output.json(&json!({ "programs": programs.iter().map(program_to_json).collect::<Vec<_>>() }), JsonLayout::Document);
+        return output.json(
+            &json!({ "programs": programs.iter().map(program_to_json).collect::<Vec<_>>() }),
+            JsonLayout::Document,
+        );
     }
     if programs.is_empty() {
         return output.line("the site has no programs");
@@ -199,13 +278,27 @@ pub(super) async fn queues(args: QueueArgs) -> Result<(), CliError> {
         output.line(format!("{}/{}", info.segment, info.program))?;
         for parameter in &info.parameters {
             let default = value::to_text(decode(parameter.default_value.as_ref()).as_ref());
-            let limits = parameter.min.zip(parameter.max).map(|(min, max)| format!("({min} to {max})")).unwrap_or_default();
+            let limits = parameter
+                .min
+                .zip(parameter.max)
+                .map(|(min, max)| format!("({min} to {max})"))
+                .unwrap_or_default();
             let choices = parameter.choices.join("|");
-            let parts = [default.as_str(), &parameter.unit, &limits, &choices, &parameter.description];
+            let parts = [
+                default.as_str(),
+                &parameter.unit,
+                &limits,
+                &choices,
+                &parameter.description,
+            ];
             output.line(format!(
                 "  {}={}",
                 parameter.name,
-                parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
+                parts
+                    .into_iter()
+                    .filter(|part| !part.is_empty())
+                    .collect::<Vec<_>>()
+                    .join(" ")
             ))?;
         }
         if !info.problem.is_empty() {
@@ -215,7 +308,11 @@ pub(super) async fn queues(args: QueueArgs) -> Result<(), CliError> {
             output.line(format!("  the queue is paused: {}", info.pause_cause))?;
         }
         let runs: Vec<v1::RunRecord> = info.current.into_iter().chain(info.queue).collect();
-        if runs.is_empty() { output.line("  no run is in progress or queued")? } else { output.table(&table(&runs))? }
+        if runs.is_empty() {
+            output.line("  no run is in progress or queued")?
+        } else {
+            output.table(&table(&runs))?
+        }
     }
     Ok(())
 }

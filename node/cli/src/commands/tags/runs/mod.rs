@@ -30,7 +30,8 @@ enum RunsCommand {
     Ls(list::ListArgs),
     /// List the latest runs that contain all given words
     Search {
-        /// Words to find in the label, the program, the user, the reason, the message or a parameter
+        /// Words to find in the label, the program, the user, the reason, the message or a
+        /// parameter
         #[arg(required = true)]
         words: Vec<String>,
         #[command(flatten)]
@@ -77,7 +78,10 @@ pub(crate) async fn run(args: RunsArgs) -> Result<(), CliError> {
     match args.command.unwrap_or(RunsCommand::Ls(args.list)) {
         RunsCommand::Ls(args) => list::list(args, String::new()).await,
         RunsCommand::Search { words, list: args } => list::list(args, words.join(" ")).await,
-        RunsCommand::Show(args) => list::show(&args.client, &fetch(&Client::new(&args.client)?, args.id).await?),
+        RunsCommand::Show(args) => list::show(
+            &args.client,
+            &fetch(&Client::new(&args.client)?, args.id).await?,
+        ),
         RunsCommand::Queue(args) => list::queues(args).await,
         RunsCommand::Start(args) => start::start(args).await,
         RunsCommand::Wait(args) => start::wait(&args.client, args.id).await,
@@ -96,13 +100,36 @@ fn service(channel: Channel) -> RunRecordServiceClient<Channel> {
 }
 
 async fn fetch(client: &Client, id: u64) -> Result<v1::RunRecord, CliError> {
-    let request = v1::GetRunRecordRequest { id, linearizable: true };
-    let call = async |channel, _| service(channel).get_run_record(request).await.map(Response::into_inner);
-    Ok(client.call(Retry::Idempotent, call).await?.run.unwrap_or_default())
+    let request = v1::GetRunRecordRequest {
+        id,
+        linearizable: true,
+    };
+    let call = async |channel, _| {
+        service(channel)
+            .get_run_record(request)
+            .await
+            .map(Response::into_inner)
+    };
+    Ok(client
+        .call(Retry::Idempotent, call)
+        .await?
+        .run
+        .unwrap_or_default())
 }
 
-async fn fetch_programs(client: &Client, program: String) -> Result<Vec<v1::ProgramInfo>, CliError> {
-    let request = v1::ListProgramsRequest { program, linearizable: true };
-    let call = async |channel, _| service(channel).list_programs(request.clone()).await.map(Response::into_inner);
+async fn fetch_programs(
+    client: &Client,
+    program: String,
+) -> Result<Vec<v1::ProgramInfo>, CliError> {
+    let request = v1::ListProgramsRequest {
+        program,
+        linearizable: true,
+    };
+    let call = async |channel, _| {
+        service(channel)
+            .list_programs(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
     Ok(client.call(Retry::Idempotent, call).await?.programs)
 }

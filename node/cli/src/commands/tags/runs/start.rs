@@ -26,7 +26,8 @@ pub(super) struct StartArgs {
     /// Label of the run, such as the name of the sample
     #[arg(long, default_value = "")]
     label: String,
-    /// Queue the run if the program is busy or its queue is paused; otherwise a busy program refuses it
+    /// Queue the run if the program is busy or its queue is paused; otherwise a busy program
+    /// refuses it
     #[arg(long)]
     queue: bool,
     /// Wait until the run has ended; exit with 1 unless it is done
@@ -44,26 +45,48 @@ pub(super) struct StartArgs {
     client: ClientArgs,
 }
 
-/// Parses `NAME=VALUE` arguments by the types of the program's parameters, so that `sample=007` stays a text.
-pub(super) fn parse_parameters(arguments: &[String], program: &v1::ProgramInfo) -> Result<Vec<v1::RunParameter>, CliError> {
+/// Parses `NAME=VALUE` arguments by the types of the program's parameters, so that `sample=007`
+/// stays a text.
+pub(super) fn parse_parameters(
+    arguments: &[String],
+    program: &v1::ProgramInfo,
+) -> Result<Vec<v1::RunParameter>, CliError> {
     let parse = |argument: &String| {
-        let malformed = || CliError::usage(ErrorCode::BadRequest, format!("{argument:?} is not a parameter"), "write it as NAME=VALUE");
+        let malformed = || {
+            CliError::usage(
+                ErrorCode::BadRequest,
+                format!("{argument:?} is not a parameter"),
+                "write it as NAME=VALUE",
+            )
+        };
         let (name, text) = argument.split_once('=').ok_or_else(malformed)?;
         let value = match program.parameters.iter().find(|known| known.name == name) {
-            Some(known) if known.r#type.starts_with("string") || known.choices.iter().any(|choice| choice == text) => {
+            Some(known)
+                if known.r#type.starts_with("string")
+                    || known.choices.iter().any(|choice| choice == text) =>
+            {
                 Value::Text(text.to_owned())
             }
-            Some(known) if known.r#type == "bool" => switch_state(text).map_or_else(|| value::parse(text), Value::Bool),
+            Some(known) if known.r#type == "bool" => {
+                switch_state(text).map_or_else(|| value::parse(text), Value::Bool)
+            }
             _ => value::parse(text),
         };
-        Ok(v1::RunParameter { name: name.to_owned(), value: Some((&value).into()), unit: String::new() })
+        Ok(v1::RunParameter {
+            name: name.to_owned(),
+            value: Some((&value).into()),
+            unit: String::new(),
+        })
     };
     arguments.iter().map(parse).collect()
 }
 
 pub(super) async fn start(args: StartArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
-    let program = fetch_programs(&client, args.program.clone()).await?.pop().unwrap_or_default();
+    let program = fetch_programs(&client, args.program.clone())
+        .await?
+        .pop()
+        .unwrap_or_default();
     let request = v1::StartRunRequest {
         request_id: args.id.unwrap_or_else(new_id),
         program: args.program,
@@ -75,19 +98,41 @@ pub(super) async fn start(args: StartArgs) -> Result<(), CliError> {
         ..Default::default()
     };
     let tag = format!("{}/{}/running", program.segment, program.program);
-    let target = SelectTarget { id: &request.request_id, tag: &tag, value: Some((&Value::Bool(true)).into()), actor: &request.actor };
+    let target = SelectTarget {
+        id: &request.request_id,
+        tag: &tag,
+        value: Some((&Value::Bool(true)).into()),
+        actor: &request.actor,
+    };
     if !args.selection.select_and_confirm(&client, target).await? {
         return Ok(());
     }
-    let call = async |channel, _| service(channel).start_run(request.clone()).await.map(Response::into_inner);
-    let run = client.call(Retry::Idempotent, call).await?.run.unwrap_or_default();
-    if args.wait { wait(&args.client, run.id).await } else { print_state(&args.client, &run) }
+    let call = async |channel, _| {
+        service(channel)
+            .start_run(request.clone())
+            .await
+            .map(Response::into_inner)
+    };
+    let run = client
+        .call(Retry::Idempotent, call)
+        .await?
+        .run
+        .unwrap_or_default();
+    if args.wait {
+        wait(&args.client, run.id).await
+    } else {
+        print_state(&args.client, &run)
+    }
 }
 
 /// Prints the state of a run after a change.
 pub(super) fn print_state(args: &ClientArgs, run: &v1::RunRecord) -> Result<(), CliError> {
     let output = Output { json: args.json };
-    if output.json { output.json(&list::to_json(run), JsonLayout::Document) } else { output.line(describe_state(run)) }
+    if output.json {
+        output.json(&list::to_json(run), JsonLayout::Document)
+    } else {
+        output.line(describe_state(run))
+    }
 }
 
 fn describe_state(run: &v1::RunRecord) -> String {
@@ -95,7 +140,10 @@ fn describe_state(run: &v1::RunRecord) -> String {
     if run.pause_cause.is_empty() {
         return state;
     }
-    format!("{state}: {}; continue with `labkeeper runs resume {}/{}`", run.pause_cause, run.segment, run.program)
+    format!(
+        "{state}: {}; continue with `labkeeper runs resume {}/{}`",
+        run.pause_cause, run.segment, run.program
+    )
 }
 
 pub(super) async fn wait(args: &ClientArgs, id: u64) -> Result<(), CliError> {
@@ -117,6 +165,13 @@ pub(super) async fn wait(args: &ClientArgs, id: u64) -> Result<(), CliError> {
     if run.state == "done" {
         return Ok(());
     }
-    let cause = if run.message.is_empty() { String::new() } else { format!(": {}", run.message) };
-    Err(CliError::failed(ErrorCode::RunNotDone, format!("run {id} has ended as {}{cause}", run.state)))
+    let cause = if run.message.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", run.message)
+    };
+    Err(CliError::failed(
+        ErrorCode::RunNotDone,
+        format!("run {id} has ended as {}{cause}", run.state),
+    ))
 }
