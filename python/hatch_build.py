@@ -1,4 +1,6 @@
-"""Compiles the protobuf descriptors into the package at build time, and copies the demo lab. Run it by hand after changing either."""
+"""Compiles the protobuf descriptors into the package at build time, and copies the demo lab. Run it
+by hand after changing either.
+"""
 
 from pathlib import Path
 from typing import Any
@@ -15,22 +17,38 @@ INTERNAL = ("peer", "history_record", "record", "snapshot")
 def compile_descriptors() -> None:
     from grpc_tools import protoc
 
-    files = [str(file) for file in sorted(PROTO.glob("labkeeper/v1/*.proto")) if not file.name.startswith(INTERNAL)]
+    files = [
+        str(file)
+        for file in sorted(PROTO.glob("labkeeper/v1/*.proto"))
+        if not file.name.startswith(INTERNAL)
+    ]
     if not files:
-        raise RuntimeError(f"{PROTO} has no .proto files: build from a full checkout, or from a source distribution")
-    options = [f"-I{PROTO}", f"-I{HERE}", "--include_imports", f"--descriptor_set_out={DESCRIPTORS}"]
+        raise RuntimeError(
+            f"{PROTO} has no .proto files: build from a full checkout, or from a source "
+            "distribution"
+        )
+    options = [
+        f"-I{PROTO}",
+        f"-I{HERE}",
+        "--include_imports",
+        f"--descriptor_set_out={DESCRIPTORS}",
+    ]
     if protoc.main(["protoc", *options, *files, str(HERE / "refusal.proto")]):
         raise RuntimeError("protoc failed to compile the .proto files: see its messages above")
 
 
 def copy_demo() -> None:
-    (HERE / "src/labkeeper/testing/demo.toml").write_bytes((HERE.parent / "deploy/demo/site.toml").read_bytes())
+    (HERE / "src/labkeeper/testing/demo.toml").write_bytes(
+        (HERE.parent / "deploy/demo/site.toml").read_bytes()
+    )
 
 
 class Hook(BuildHookInterface):  # type: ignore[type-arg]
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         if (HERE / "PKG-INFO").exists():
-            return  # A source distribution already contains the descriptors, and has the licences where hatchling finds them.
+            # A source distribution already contains the descriptors, and has the licences where
+            # hatchling finds them.
+            return
         compile_descriptors()
         copy_demo()
         for licence in HERE.parent.glob("LICENSE-*"):

@@ -1,4 +1,6 @@
-"""Measures the drivers: a large poll beside Python clients, a takeover beside Modbus, and the detection of a lost server."""
+"""Measures the drivers: a large poll beside Python clients, a takeover beside Modbus, and the
+detection of a lost server.
+"""
 
 import asyncio
 import time
@@ -20,8 +22,12 @@ TAGS, POLLS = 1_000, 30
 DRIVERS = {"EPICS": peers.BaseIoc, "OPC UA": peers.Asyncua, "SECoP": peers.Frappy}
 
 
-async def poll_times(endpoints: str, theirs: Callable[[], Awaitable[object]]) -> tuple[float, float]:
-    """Returns the median times in milliseconds. Labkeeper's includes the transfer of the readings to a Python client."""
+async def poll_times(
+    endpoints: str, theirs: Callable[[], Awaitable[object]]
+) -> tuple[float, float]:
+    """Returns the median times in milliseconds. Labkeeper's includes the transfer of the readings
+    to a Python client.
+    """
     ours, others = [], []
     async with labkeeper.aio.connect(endpoints) as lab:
         for _ in range(POLLS):
@@ -40,7 +46,12 @@ def polls(directory: Path) -> Iterator[tuple[str, float, float]]:
     names = [f"v{number}" for number in range(TAGS)]
 
     async def with_aioca(endpoints: str) -> tuple[float, float]:
-        times = await poll_times(endpoints, lambda: aioca.caget([f"T:{name}" for name in names], format=aioca.FORMAT_TIME, timeout=20))
+        times = await poll_times(
+            endpoints,
+            lambda: aioca.caget(
+                [f"T:{name}" for name in names], format=aioca.FORMAT_TIME, timeout=20
+            ),
+        )
         aioca.purge_channel_caches()
         return times
 
@@ -51,7 +62,11 @@ def polls(directory: Path) -> Iterator[tuple[str, float, float]]:
             return await poll_times(endpoints, lambda: client.read_attributes(nodes))
 
     directory.mkdir()
-    (directory / "ioc.db").write_text("".join(f'record(ai, "T:{name}") {{ field(VAL, "1") field(PINI, "YES") }}\n' for name in names))
+    (directory / "ioc.db").write_text(
+        "".join(
+            f'record(ai, "T:{name}") {{ field(VAL, "1") field(PINI, "YES") }}\n' for name in names
+        )
+    )
     # aioca searches at the default port.
     ioc = peers.BaseIoc(directory / "ioc", directory / "ioc.db", port=5064)
     for client, peer, compare in [
@@ -63,22 +78,37 @@ def polls(directory: Path) -> Iterator[tuple[str, float, float]]:
         )
         with peer, running_site(directory / client, text) as site:
             reading(site.lab, f"hall/dev/{names[-1]}")
-            yield f"One read of 1,000 tags, beside {client}, ms", *asyncio.run(compare(site.endpoints))
+            yield (
+                f"One read of 1,000 tags, beside {client}, ms",
+                *asyncio.run(compare(site.endpoints)),
+            )
 
 
-def takeover_seconds(directory: Path, text: str, secrets: Callable[..., None] | None, rounds: int) -> float:
+def takeover_seconds(
+    directory: Path, text: str, secrets: Callable[..., None] | None, rounds: int
+) -> float:
     """Returns the median time from the kill of the owner until a setpoint is verified."""
     seconds = []
     with running_site(directory, text, nodes=3, secrets=secrets) as site:
-        level = until(lambda: [name for name in site.lab.get("**") if name.endswith("/level")], "the tags exist")[0]
+        level = until(
+            lambda: [name for name in site.lab.get("**") if name.endswith("/level")],
+            "the tags exist",
+        )[0]
         for number in range(rounds):
             site.lab.set(level, 0, wait="verified")
             owner = site.owner("hall")
             # The loss of a leader adds an election of random length.
             if site.leader() is owner:
-                site.cli("cluster", "transfer", next(node.name for node in site.nodes.values() if node is not owner))
+                site.cli(
+                    "cluster",
+                    "transfer",
+                    next(node.name for node in site.nodes.values() if node is not owner),
+                )
             time.sleep(3)
-            with labkeeper.connect(",".join(node.endpoint for node in site.nodes.values() if node is not owner), timeout=30) as lab:
+            with labkeeper.connect(
+                ",".join(node.endpoint for node in site.nodes.values() if node is not owner),
+                timeout=30,
+            ) as lab:
                 owner.kill()
                 began = time.perf_counter()
                 lab.set(level, number + 1, wait="verified")
@@ -99,7 +129,12 @@ def lost_servers(directory: Path, rounds: int) -> Iterator[tuple[str, float]]:
     """Yields the longest time until the tags of a frozen server are bad."""
     for name, kind in DRIVERS.items():
         seconds, place = [], directory / kind.driver
-        with kind(place / "peer") as peer, running_site(place, peer.site_toml('poll = "1s"\ntimeout = "1s"'), secrets=peer.secrets) as site:
+        with (
+            kind(place / "peer") as peer,
+            running_site(
+                place, peer.site_toml('poll = "1s"\ntimeout = "1s"'), secrets=peer.secrets
+            ) as site,
+        ):
             for number in range(rounds):
                 reading(site.lab, "hall/dev/level")
                 time.sleep(1 + number / rounds)
@@ -108,4 +143,7 @@ def lost_servers(directory: Path, rounds: int) -> Iterator[tuple[str, float]]:
                 reading(site.lab, "hall/dev/level", "bad:")
                 seconds.append(time.perf_counter() - began)
                 peer.thaw()
-        yield f"The tags of a frozen {name} server are bad, with `poll` and `timeout` of 1 s", max(seconds)
+        yield (
+            f"The tags of a frozen {name} server are bad, with `poll` and `timeout` of 1 s",
+            max(seconds),
+        )

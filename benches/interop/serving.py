@@ -1,4 +1,6 @@
-"""Measures the EPICS servers: many tags beside softIocPVA, the completion of a put, and the return of clients after a failure."""
+"""Measures the EPICS servers: many tags beside softIocPVA, the completion of a put, and the return
+of clients after a failure.
+"""
 
 import asyncio
 import os
@@ -23,7 +25,9 @@ from support import HEAD, reading, running_site
 import labkeeper.aio
 
 DEVICES, REGISTERS, WINDOW_S = 100, 100, 10
-NAMES = [f"LK:hall:d{device}:r{register}" for device in range(DEVICES) for register in range(REGISTERS)]
+NAMES = [
+    f"LK:hall:d{device}:r{register}" for device in range(DEVICES) for register in range(REGISTERS)
+]
 # With more than three PVA monitors, softIocPVA and its clients need more than two cores.
 TOOLS = {"CA": ("caget", "camonitor", 10), "PVA": ("pvget", "pvmonitor", 3)}
 
@@ -36,7 +40,11 @@ class CountingDevice(socketserver.StreamRequestHandler):
         with suppress(ConnectionError):
             while request := self.rfile.read(12):
                 count, size = (count + 1) % 65_521, 2 * int.from_bytes(request[10:])
-                self.wfile.write(request[:4] + struct.pack(">H2sB", size + 3, request[6:8], size) + count.to_bytes(2) * (size // 2))
+                self.wfile.write(
+                    request[:4]
+                    + struct.pack(">H2sB", size + 3, request[6:8], size)
+                    + count.to_bytes(2) * (size // 2)
+                )
 
 
 @contextmanager
@@ -46,7 +54,10 @@ def large_site(directory: Path) -> Iterator[int]:
         devices.daemon_threads = True
         threading.Thread(target=devices.serve_forever, daemon=True).start()
         text = f'{HEAD}{PUBLISH}[profiles.bank]\ndriver = "modbus-tcp"\npoll = "1s"\n'
-        text += "".join(f'tags.r{n} = {{ register = "input:{n}", type = "u16", record = false }}\n' for n in range(REGISTERS))
+        text += "".join(
+            f'tags.r{n} = {{ register = "input:{n}", type = "u16", record = false }}\n'
+            for n in range(REGISTERS)
+        )
         for n in range(DEVICES):
             text += f'[devices.d{n}]\nsegment = "hall"\nprofile = "bank"\nunit_id = {n + 1}\n'
             text += f'address = "127.0.0.1:{devices.server_address[1]}"\n'
@@ -60,7 +71,10 @@ def large_site(directory: Path) -> Iterator[int]:
 def large_ioc(directory: Path) -> Iterator[int]:
     directory.mkdir()
     (directory / "ioc.db").write_text(
-        "".join(f'record(calc, "{name}") {{ field(SCAN, "1 second") field(CALC, "VAL+1") }}\n' for name in NAMES)
+        "".join(
+            f'record(calc, "{name}") {{ field(SCAN, "1 second") field(CALC, "VAL+1") }}\n'
+            for name in NAMES
+        )
     )
     with started(["softIocPVA", "-d", str(directory / "ioc.db")], directory / "log") as process:
         yield process.pid
@@ -68,7 +82,10 @@ def large_ioc(directory: Path) -> Iterator[int]:
 
 @contextmanager
 def started(command: list[str], output: Path) -> Iterator[subprocess.Popen[bytes]]:
-    with output.open("wb") as file, subprocess.Popen(command, stdin=subprocess.PIPE, stdout=file, stderr=file) as process:
+    with (
+        output.open("wb") as file,
+        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=file, stderr=file) as process,
+    ):
         try:
             yield process
         finally:
@@ -76,7 +93,9 @@ def started(command: list[str], output: Path) -> Iterator[subprocess.Popen[bytes
 
 
 def cpu_seconds(process_id: int) -> float:
-    return sum(map(int, Path(f"/proc/{process_id}/stat").read_text().rpartition(")")[2].split()[11:13])) / os.sysconf("SC_CLK_TCK")
+    return sum(
+        map(int, Path(f"/proc/{process_id}/stat").read_text().rpartition(")")[2].split()[11:13])
+    ) / os.sysconf("SC_CLK_TCK")
 
 
 def cpu_percent(process_id: int, seconds: float) -> float:
@@ -101,7 +120,10 @@ def monitor_load(directory: Path, process_id: int, tool: str, count: int) -> tup
     with ExitStack() as stack:
         for file in files:
             stack.enter_context(started([tool, "-w", "60", *NAMES], file))
-            until(lambda file=file: file.read_bytes().count(b"\n") > len(NAMES), "the monitor has its first values")
+            until(
+                lambda file=file: file.read_bytes().count(b"\n") > len(NAMES),
+                "the monitor has its first values",
+            )
         time.sleep(2)
         before, began = sum(lines()), time.perf_counter()
         load = cpu_percent(process_id, WINDOW_S)
@@ -112,14 +134,26 @@ def many_tags(directory: Path) -> Iterator[tuple[str, float, float]]:
     results: dict[str, list[float]] = {}
     for server, address in [(large_site, "127.0.0.11"), (large_ioc, "127.0.0.1")]:
         # pvAccessCPP refuses a host with only loopback, unless an interface is named.
-        env = {"EPICS_CA_ADDR_LIST": address, "EPICS_PVA_ADDR_LIST": address, "EPICS_PVAS_INTF_ADDR_LIST": "127.0.0.1"}
-        with mock.patch.dict(os.environ, env), server(place := directory / server.__name__) as process_id:
+        env = {
+            "EPICS_CA_ADDR_LIST": address,
+            "EPICS_PVA_ADDR_LIST": address,
+            "EPICS_PVAS_INTF_ADDR_LIST": "127.0.0.1",
+        }
+        with (
+            mock.patch.dict(os.environ, env),
+            server(place := directory / server.__name__) as process_id,
+        ):
             get_seconds("caget", NAMES[-1:])
             found = {"CPU without clients, % of a core": cpu_percent(process_id, 3)}
             for protocol, (get, monitor, count) in TOOLS.items():
-                found[f"`{get}` of all, ms"] = 1e3 * median(get_seconds(get, NAMES) for _ in range(3))
+                found[f"`{get}` of all, ms"] = 1e3 * median(
+                    get_seconds(get, NAMES) for _ in range(3)
+                )
                 load, updates = monitor_load(place, process_id, monitor, count)
-                found |= {f"CPU with {count} `{monitor}`, % of a core": load, f"{protocol} updates received per second": updates}
+                found |= {
+                    f"CPU with {count} `{monitor}`, % of a core": load,
+                    f"{protocol} updates received per second": updates,
+                }
         for name, value in found.items():
             results.setdefault(name, []).append(value)
     return ((f"10,000 tags: {name}", ours, theirs) for name, (ours, theirs) in results.items())
@@ -146,22 +180,42 @@ def puts(directory: Path, count: int = 300) -> Iterator[tuple[str, float, float]
     with running_site(directory, site_toml(), nodes=3, epics=True) as site:
         reading(site.lab, tag("level"))
         found = asyncio.run(compare(site.owner("hall").endpoint))
-    return ((f"{name} put until completion, beside gRPC until `verified`, ms", found[name], found["gRPC"]) for name in ("CA", "PVA"))
+    return (
+        (
+            f"{name} put until completion, beside gRPC until `verified`, ms",
+            found[name],
+            found["gRPC"],
+        )
+        for name in ("CA", "PVA")
+    )
 
 
 def returning_clients(directory: Path, rounds: int) -> Iterator[tuple[str, float]]:
-    """Yields the longest time from the kill of a client's node until its monitor has a good value again."""
+    """Yields the longest time from the kill of a client's node until its monitor has a good value
+    again.
+    """
     with running_site(directory, site_toml(), nodes=3, epics=True) as site:
         for kind in (Libca, Pvxs):
             seconds = []
             for _ in range(rounds):
                 with closing(kind()) as client:
-                    until(lambda: answering(pv("level")) == [site.owner("hall").epics], "the owner answers")
+                    until(
+                        lambda: answering(pv("level")) == [site.owner("hall").epics],
+                        "the owner answers",
+                    )
                     updates, owner = client.monitor(pv("level")), site.owner("hall")
                     until(lambda updates=updates: updates, "the monitor has a value")
                     owner.kill()
                     began, count = time.perf_counter(), len(updates)
-                    until(lambda updates=updates, count=count: any(new["severity"] == 0 for new in updates[count:]), "it is back")
+                    until(
+                        lambda updates=updates, count=count: any(
+                            new["severity"] == 0 for new in updates[count:]
+                        ),
+                        "it is back",
+                    )
                     seconds.append(time.perf_counter() - began)
                 owner.start()
-            yield f"A {kind.__name__.lower()} monitor is back after its node is killed", max(seconds)
+            yield (
+                f"A {kind.__name__.lower()} monitor is back after its node is killed",
+                max(seconds),
+            )

@@ -1,6 +1,8 @@
-"""A softIOC for one Modbus device. Usage: ioc.py MODBUS_PORT. Prints "ready" when it serves, and exits when its stdin is closed.
+"""A softIOC for one Modbus device. Usage: ioc.py MODBUS_PORT. Prints "ready" when it serves, and
+exits when its stdin is closed.
 
-A put to LAB:SET writes the setpoint, reads the readback into LAB:MEASURED, and completes. A put to LAB:READ only reads.
+A put to LAB:SET writes the setpoint, reads the readback into LAB:MEASURED, and completes. A put to
+LAB:READ only reads.
 """
 
 import sys

@@ -1,4 +1,6 @@
-"""One sweep with p4p. Usage: p4p_sweep.py POINTS measure|get. Prints the seconds that it took and the number of stale points, as JSON."""
+"""One sweep with p4p. Usage: p4p_sweep.py POINTS measure|get. Prints the seconds that it took and
+the number of stale points, as JSON.
+"""
 
 import json
 import sys

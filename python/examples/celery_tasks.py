@@ -1,4 +1,5 @@
-"""Celery tasks that control the lab. A task keeps its id across retries and redeliveries, so the id serves as an idempotency key.
+"""Celery tasks that control the lab. A task keeps its id across retries and redeliveries, so the id
+serves as an idempotency key.
 
 CELERY_BROKER_URL=redis://... celery -A celery_tasks worker
 """
@@ -8,7 +9,8 @@ from celery import Celery, Task
 import labkeeper
 
 app = Celery("lab")
-lab = labkeeper.Lab()  # Created before the workers are forked. Each worker opens its own connections.
+# Created before the workers are forked. Each worker opens its own connections.
+lab = labkeeper.Lab()
 
 # OutcomeUnknown is not retried, because an operator has to check the wheel first.
 RETRYABLE_ERRORS = (labkeeper.Unreachable, labkeeper.InDoubt, labkeeper.StillGoing)
@@ -16,7 +18,13 @@ RETRYABLE_ERRORS = (labkeeper.Unreachable, labkeeper.InDoubt, labkeeper.StillGoi
 
 @app.task(bind=True, acks_late=True, autoretry_for=RETRYABLE_ERRORS, retry_backoff=True)
 def next_sample(task: Task, volts: float) -> str:
-    lab.set("furnace/psu-1/voltage_setpoint", volts, unit="V", wait="verified", key=f"{task.request.id}/bias")
+    lab.set(
+        "furnace/psu-1/voltage_setpoint",
+        volts,
+        unit="V",
+        wait="verified",
+        key=f"{task.request.id}/bias",
+    )
     return lab.run("vacuum/wheel-1/step", key=f"{task.request.id}/step").id
 
 

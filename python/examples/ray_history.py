@@ -1,6 +1,8 @@
-"""Finds each tag's lowest and highest value of a week, with one Ray task for each exported file: `python ray_history.py 'cryo/**'`.
+"""Finds each tag's lowest and highest value of a week, with one Ray task for each exported file:
+`python ray_history.py 'cryo/**'`.
 
-The files are passed through Ray's object store, so the workers need neither a shared disk nor access to the site.
+The files are passed through Ray's object store, so the workers need neither a shared disk nor
+access to the site.
 """
 
 import io
@@ -15,13 +17,24 @@ import labkeeper
 
 @ray.remote
 def extremes(parquet: bytes) -> pandas.DataFrame:
-    rows = pandas.read_parquet(io.BytesIO(parquet), columns=["tag", "value"], filters=[("quality", "==", "good")])
+    rows = pandas.read_parquet(
+        io.BytesIO(parquet), columns=["tag", "value"], filters=[("quality", "==", "good")]
+    )
     return rows.dropna().groupby("tag", observed=True)["value"].agg(["min", "max", "count"])
 
 
 ray.init()  # Joins the cluster in $RAY_ADDRESS, or starts one on this computer.
 with TemporaryDirectory() as folder:
-    tasks = [extremes.remote(file.read_bytes()) for file in labkeeper.connect().export(sys.argv[1:], "-7d", folder)]
+    tasks = [
+        extremes.remote(file.read_bytes())
+        for file in labkeeper.connect().export(sys.argv[1:], "-7d", folder)
+    ]
 if not tasks:
     sys.exit("nothing was recorded in the last week")
-print(pandas.concat(ray.get(tasks)).groupby("tag", observed=True).agg({"min": "min", "max": "max", "count": "sum"}).to_csv(), end="")
+print(
+    pandas.concat(ray.get(tasks))
+    .groupby("tag", observed=True)
+    .agg({"min": "min", "max": "max", "count": "sum"})
+    .to_csv(),
+    end="",
+)

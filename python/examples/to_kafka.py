@@ -1,7 +1,8 @@
-"""Sends every sample to a Kafka topic, at least once: `python to_kafka.py localhost:9092 'cryo/**'`.
+"""Sends every sample to a Kafka topic, at least once:
+`python to_kafka.py localhost:9092 'cryo/**'`.
 
-The tag is the message's key, so each tag stays in order. The position is saved after the broker has acknowledged a batch. A crash between
-the two repeats that batch.
+The tag is the message's key, so each tag stays in order. The position is saved after the broker has
+acknowledged a batch. A crash between the two repeats that batch.
 """
 
 import sys

@@ -1,6 +1,8 @@
-"""Sends every sample to a RabbitMQ queue, at least once: `python to_rabbitmq.py amqp://localhost 'cryo/**'`.
+"""Sends every sample to a RabbitMQ queue, at least once:
+`python to_rabbitmq.py amqp://localhost 'cryo/**'`.
 
-The position is saved after the broker has committed a batch. A crash between the two repeats that batch.
+The position is saved after the broker has committed a batch. A crash between the two repeats that
+batch.
 """
 
 import sys
@@ -16,7 +18,9 @@ url, *tags = sys.argv[1:]
 channel = pika.BlockingConnection(pika.URLParameters(url)).channel()
 channel.queue_declare(QUEUE, durable=True)
 channel.tx_select()
-properties = pika.BasicProperties(content_type="application/json", delivery_mode=pika.DeliveryMode.Persistent)
+properties = pika.BasicProperties(
+    content_type="application/json", delivery_mode=pika.DeliveryMode.Persistent
+)
 lab = labkeeper.connect(timeout="10min")
 
 

@@ -1,4 +1,5 @@
-"""Sends every sample to a Redis stream, exactly once: `python to_redis.py redis://localhost 'cryo/**'`.
+"""Sends every sample to a Redis stream, exactly once:
+`python to_redis.py redis://localhost 'cryo/**'`.
 
 The samples and their position are stored in one transaction. Run one copy for each stream.
 """
@@ -18,7 +19,8 @@ lab = labkeeper.connect(timeout="10min")
 for batch in lab.follow(tags, server.get(POSITION)):
     with server.pipeline(transaction=True) as transaction:
         for sample in batch:
-            # The limit protects the server's memory. A consumer that falls further behind loses the oldest entries.
+            # The limit protects the server's memory. A consumer that falls further behind loses the
+            # oldest entries.
             transaction.xadd(STREAM, {"sample": sample.to_json()}, maxlen=1_000_000)
         transaction.set(POSITION, batch.position)
         transaction.execute()

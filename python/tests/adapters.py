@@ -1,4 +1,6 @@
-"""Models of a line with instruments, and of the ways to reach it: a pseudo-terminal, a GPIB adapter and a VXI-11 server."""
+"""Models of a line with instruments, and of the ways to reach it: a pseudo-terminal, a GPIB adapter
+and a VXI-11 server.
+"""
 
 import collections
 import contextlib
@@ -14,10 +16,18 @@ from labkeeper.driver._twin import Server
 
 
 class Line(Twin):
-    """`NAME?` returns a number, and `NAME VALUE` stores one. The response to a query in `late` comes only with the next response."""
+    """`NAME?` returns a number, and `NAME VALUE` stores one. The response to a query in `late`
+    comes only with the next response.
+    """
 
     def __init__(self, **values):
-        self.values, self.writes, self.late, self.silent, self._held = collections.defaultdict(float, values), [], set(), "", b""
+        self.values, self.writes, self.late, self.silent, self._held = (
+            collections.defaultdict(float, values),
+            [],
+            set(),
+            "",
+            b"",
+        )
 
     def answer(self, sent):
         text = sent.decode().strip()
@@ -36,7 +46,9 @@ class Line(Twin):
 
 
 class GpibAdapter(Twin):
-    """A Prologix adapter. Each instrument keeps its responses until they are fetched, oldest first."""
+    """A Prologix adapter. Each instrument keeps its responses until they are fetched, oldest
+    first.
+    """
 
     ends = b""
 
@@ -55,7 +67,11 @@ class GpibAdapter(Twin):
         address = int(self.settings.get("addr", 0))
         if line == b"++read eoi":
             misses_read, self.misses_read = self.misses_read, False
-            return self._responses[address].pop(0) if self._responses[address] and not misses_read else b""
+            return (
+                self._responses[address].pop(0)
+                if self._responses[address] and not misses_read
+                else b""
+            )
         if line.startswith(b"++"):
             self.settings.update([line[2:].decode().split()])
         elif response := self.instruments[address].answer(re.sub(rb"(?s)\x1b(.)|\+", rb"\1", line)):
@@ -108,7 +124,11 @@ class Vxi11Server(Server):
         with connection.makefile("rb") as reader:
             while marker := reader.read(4):
                 call = reader.read(int.from_bytes(marker) & 0x7FFFFFFF)
-                reply = call[:4] + struct.pack(">5I", 1, 0, 0, 0, 0) + self._execute(int.from_bytes(call[20:24]), call[40:])
+                reply = (
+                    call[:4]
+                    + struct.pack(">5I", 1, 0, 0, 0, 0)
+                    + self._execute(int.from_bytes(call[20:24]), call[40:])
+                )
                 connection.sendall((len(reply) | 1 << 31).to_bytes(4) + reply)
 
     def _execute(self, procedure, arguments):
@@ -120,5 +140,14 @@ class Vxi11Server(Server):
         if procedure == self.READ:
             misses_read, self.misses_read = self.misses_read, False
             data = self._responses.pop(0) if self._responses and not misses_read else b""
-            return struct.pack(">3I", 0 if data else self.IO_TIMEOUT, self.END if data else 0, len(data)) + data + bytes(-len(data) % 4)
-        return {self.CREATE_LINK: struct.pack(">4I", 0, 1, 0, 4096), self.READ_STB: struct.pack(">2I", 0, 16)}.get(procedure, bytes(4))
+            return (
+                struct.pack(
+                    ">3I", 0 if data else self.IO_TIMEOUT, self.END if data else 0, len(data)
+                )
+                + data
+                + bytes(-len(data) % 4)
+            )
+        return {
+            self.CREATE_LINK: struct.pack(">4I", 0, 1, 0, 4096),
+            self.READ_STB: struct.pack(">2I", 0, 16),
+        }.get(procedure, bytes(4))

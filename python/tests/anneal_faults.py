@@ -1,4 +1,6 @@
-"""A ten-step anneal on three nodes, whose owner is killed or frozen. `make python-programs` injects a fault at every step."""
+"""A ten-step anneal on three nodes, whose owner is killed or frozen. `make python-programs` injects
+a fault at every step.
+"""
 
 import itertools
 import json
@@ -11,13 +13,16 @@ from rigging import RIG, good, recorder, site_toml, tool
 
 import labkeeper
 
-# The time that a level's commits and polls may add to its dwell, on a busy host. A dwell that starts again adds twice as much.
+# The time that a level's commits and polls may add to its dwell, on a busy host. A dwell that
+# starts again adds twice as much.
 STEP_OVERHEAD_S = 4
 
 
 @dataclass
 class Anneal:
-    """The levels that the instrument received, and for how long it held each. `resumed_after` is the end of each level's takeover."""
+    """The levels that the instrument received, and for how long it held each. `resumed_after` is
+    the end of each level's takeover.
+    """
 
     levels: list[float]
     held: dict[int, float]
@@ -29,13 +34,17 @@ def anneal_site(instrument):
 
 
 def journal(site, query=""):
-    response, body = http(site.leader().http_port, "GET", f"/api/v1/runs?device=hall/steps&linearizable=true{query}")
+    response, body = http(
+        site.leader().http_port, "GET", f"/api/v1/runs?device=hall/steps&linearizable=true{query}"
+    )
     assert response.status == 200, body
     return json.loads(body)
 
 
 def anneal(site, lab, instrument, dwell, faults):
-    """Runs the anneal. `faults` maps a level to its fault, "kill" or "freeze", and to the fault's delay after the write."""
+    """Runs the anneal. `faults` maps a level to its fault, "kill" or "freeze", and to the fault's
+    delay after the write.
+    """
     written, resumed_after = instrument.twin.levels, {}
     good(lab, "hall/valve/pid")
     good(lab, "hall/steps/pid")
@@ -54,8 +63,13 @@ def anneal(site, lab, instrument, dwell, faults):
         good(lab, "hall/valve/level")
         resumed_after[level] = time.monotonic() - written[level - 1][0]
         node.start() if fault == "kill" else node.thaw()
-    assert good(lab, "hall/steps/state", lambda state: state not in ("idle", "running")) == "done", lab.read("hall/steps/step")
-    held = {level: end - start for level, ((start, _), (end, _)) in enumerate(itertools.pairwise(written), 1)}
+    assert (
+        good(lab, "hall/steps/state", lambda state: state not in ("idle", "running")) == "done"
+    ), lab.read("hall/steps/step")
+    held = {
+        level: end - start
+        for level, ((start, _), (end, _)) in enumerate(itertools.pairwise(written), 1)
+    }
     return Anneal([level for _, level in written], held, resumed_after)
 
 
@@ -64,7 +78,9 @@ def assert_same_as_undisturbed(site, result, dwell):
     assert result.levels == [*range(1, 11), 0]
     assert min(result.held.values()) >= dwell, result
     steps = journal(site)["run"]["steps"]
-    assert [(step["state"], step.get("repeats")) for step in steps if step["kind"] == "sleep"] == [("done", None)] * 10
+    assert [(step["state"], step.get("repeats")) for step in steps if step["kind"] == "sleep"] == [
+        ("done", None)
+    ] * 10
     assert sum(step["kind"] == "resume" for step in steps) >= len(result.resumed_after)
 
 
@@ -73,8 +89,14 @@ def assert_same_as_undisturbed(site, result, dwell):
 def test_anneal_keeps_its_writes_and_dwell_times_with_a_fault_at_every_step(fault, tmp_path):
     env, dwell = {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}, 2 * STEP_OVERHEAD_S
     tool("install", RIG.folder, **env)
-    # The fault comes during the write, during its verification, in the middle of the dwell, or near its end.
-    faults = {level: (fault, delay) for level, delay in zip(range(1, 11), itertools.cycle([0, 0.1, dwell / 2, dwell - 0.5]), strict=False)}
+    # The fault comes during the write, during its verification, in the middle of the dwell, or near
+    # its end.
+    faults = {
+        level: (fault, delay)
+        for level, delay in zip(
+            range(1, 11), itertools.cycle([0, 0.1, dwell / 2, dwell - 0.5]), strict=False
+        )
+    }
     with (
         recorder() as instrument,
         Site(tmp_path, anneal_site(instrument), env=env) as site,
@@ -84,6 +106,14 @@ def test_anneal_keeps_its_writes_and_dwell_times_with_a_fault_at_every_step(faul
         assert_same_as_undisturbed(site, result, dwell)
     for level, held in result.held.items():
         delay, resumed_after = faults[level][1], result.resumed_after[level]
-        print(f"level {level}: {fault} after {delay} s, resumed after {resumed_after:.1f} s, held for {held:.1f} s")
-        # A dwell that had begun ends at its original time, or with the takeover. Otherwise it begins after the takeover.
-        assert held <= (max(dwell, resumed_after) if delay >= STEP_OVERHEAD_S else dwell + resumed_after) + STEP_OVERHEAD_S
+        print(
+            f"level {level}: {fault} after {delay} s, resumed after {resumed_after:.1f} s, held "
+            f"for {held:.1f} s"
+        )
+        # A dwell that had begun ends at its original time, or with the takeover. Otherwise it
+        # begins after the takeover.
+        assert (
+            held
+            <= (max(dwell, resumed_after) if delay >= STEP_OVERHEAD_S else dwell + resumed_after)
+            + STEP_OVERHEAD_S
+        )

@@ -1,4 +1,6 @@
-"""Records fifty tags at 1 kHz on three nodes, and measures the processor time of the nodes and the driver: `make blocks-bench`."""
+"""Records fifty tags at 1 kHz on three nodes, and measures the processor time of the nodes and the
+driver: `make blocks-bench`.
+"""
 
 import argparse
 import contextlib
@@ -32,14 +34,21 @@ def acquire(lab: labkeeper.Lab, samples: int) -> None:
 
 
 def missing_samples(lab: labkeeper.Lab, samples: int) -> int:
-    """Waits for the end of an acquisition, and returns how many of its samples the history lacks."""
+    """Waits for the end of an acquisition, and returns how many of its samples the history
+    lacks.
+    """
 
     def missing(channel: int) -> set[int]:
-        return set(range(samples)) - set(lab.history(f"hall/daq/c{channel:02}").to_pandas().value.dropna().astype(int))
+        return set(range(samples)) - set(
+            lab.history(f"hall/daq/c{channel:02}").to_pandas().value.dropna().astype(int)
+        )
 
     total = 0
     for channel in range(TAGS):
-        until(lambda channel=channel: samples - 1 not in missing(channel), "the last sample is recorded")
+        until(
+            lambda channel=channel: samples - 1 not in missing(channel),
+            "the last sample is recorded",
+        )
         total += len(missing(channel))
     return total
 
@@ -57,7 +66,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=int, default=120, help="the length of the acquisition")
     seconds = parser.parse_args().seconds
-    with tempfile.TemporaryDirectory() as folder, site_with_driver(Path(folder), DIGITIZER, nodes=3) as site:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        site_with_driver(Path(folder), DIGITIZER, nodes=3) as site,
+    ):
         with labkeeper.connect(site.endpoints, timeout=60) as lab:
             acquire(lab, seconds * RATE)
         names = {node.process.pid: name for name, node in site.nodes.items() if node.process}

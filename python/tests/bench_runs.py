@@ -1,4 +1,6 @@
-"""Records and loads 100,000 rows beside QCoDeS's dataset, and lists 10,000 runs: `make runs-bench`. Fails if a target is missed."""
+"""Records and loads 100,000 rows beside QCoDeS's dataset, and lists 10,000 runs: `make runs-bench`.
+Fails if a target is missed.
+"""
 
 import argparse
 import statistics
@@ -35,7 +37,9 @@ def timed(call: Callable[..., Any], *arguments: Any) -> tuple[float, Any]:
 def record_with_labkeeper(lab: labkeeper.Lab, rows: int) -> int:
     with lab.record_run("sweep") as run:
         for row in range(rows):
-            run.record(bias=(row * 1e-3, "V"), current=(row**0.5, "A"), temperature=(4.2 + row % 7, "K"))
+            run.record(
+                bias=(row * 1e-3, "V"), current=(row**0.5, "A"), temperature=(4.2 + row % 7, "K")
+            )
     return run.id
 
 
@@ -46,16 +50,24 @@ def record_with_qcodes(experiment: Any, rows: int) -> int:
     measurement.register_custom_parameter("temperature", unit="K", setpoints=["bias"])
     with measurement.run() as saver:
         for row in range(rows):
-            saver.add_result(("bias", row * 1e-3), ("current", row**0.5), ("temperature", 4.2 + row % 7))
+            saver.add_result(
+                ("bias", row * 1e-3), ("current", row**0.5), ("temperature", 4.2 + row % 7)
+            )
     return int(saver.run_id)
 
 
 def compare(lab: labkeeper.Lab, directory: Path, rows: int, rounds: int) -> dict[str, list[float]]:
-    """Returns the median seconds of Labkeeper and of QCoDeS for each measurement. They take turns."""
+    """Returns the median seconds of Labkeeper and of QCoDeS for each measurement. They take
+    turns.
+    """
     qc.initialise_or_create_database_at(directory / "qcodes.db")
     experiment = qc.load_or_create_experiment("bench", sample_name="none")
     systems: list[list[Callable[..., Any]]] = [
-        [lambda: record_with_labkeeper(lab, rows), lambda id: lab.load_run(id).to_pandas(), lambda id: lab.load_run(id).to_xarray("bias")],
+        [
+            lambda: record_with_labkeeper(lab, rows),
+            lambda id: lab.load_run(id).to_pandas(),
+            lambda id: lab.load_run(id).to_xarray("bias"),
+        ],
         [
             lambda: record_with_qcodes(experiment, rows),
             lambda id: qc.load_by_id(id).to_pandas_dataframe(),
@@ -73,19 +85,37 @@ def compare(lab: labkeeper.Lab, directory: Path, rows: int, rounds: int) -> dict
                 took, loaded = timed(load, id)
                 seconds[name][system].append(took)
                 # QCoDeS does not keep the last digits of a number.
-                if len(loaded["current"]) != rows or not np.allclose(loaded["current"].values, expected, rtol=1e-12, atol=0):
+                if len(loaded["current"]) != rows or not np.allclose(
+                    loaded["current"].values, expected, rtol=1e-12, atol=0
+                ):
                     sys.exit(f"{name} has returned other rows than were recorded")
             times = ", ".join(f"{name} {seconds[name][system][-1]:.2f} s" for name in names)
-            print(f"round {number + 1} of {rounds}, {('Labkeeper', 'QCoDeS')[system]}: {times}", file=sys.stderr)
+            print(
+                f"round {number + 1} of {rounds}, {('Labkeeper', 'QCoDeS')[system]}: {times}",
+                file=sys.stderr,
+            )
     return {name: [statistics.median(each) for each in both] for name, both in seconds.items()}
 
 
 def list_runs(site: Site, lab: labkeeper.Lab, count: int) -> dict[str, float]:
-    """Fills the site with finished runs, and returns the median seconds of each way to list all of them."""
+    """Fills the site with finished runs, and returns the median seconds of each way to list all of
+    them.
+    """
 
     def add(number: int) -> None:
-        parameters = [{"name": "top", "value": {"number": number}}, {"name": "sample", "value": {"text": f"A{number}"}}]
-        run = lab._execute(write(lab._session, "StartRun", request_id=make_id(None), label=f"sample {number}", parameters=parameters)).run
+        parameters = [
+            {"name": "top", "value": {"number": number}},
+            {"name": "sample", "value": {"text": f"A{number}"}},
+        ]
+        run = lab._execute(
+            write(
+                lab._session,
+                "StartRun",
+                request_id=make_id(None),
+                label=f"sample {number}",
+                parameters=parameters,
+            )
+        ).run
         lab._execute(report_run(lab._session, run.id, end="done"))
 
     print(f"starting {count} runs", file=sys.stderr)
@@ -94,7 +124,12 @@ def list_runs(site: Site, lab: labkeeper.Lab, count: int) -> dict[str, float]:
     command = [PROGRAM, "runs", "ls", "--limit", str(count)]
     ways: dict[str, Callable[[], int]] = {
         "Python": lambda: len(lab.runs()),
-        "the command line": lambda: subprocess.run(command, env=site.env, capture_output=True, check=True).stdout.count(b"\n") - 1,
+        "the command line": lambda: (
+            subprocess.run(command, env=site.env, capture_output=True, check=True).stdout.count(
+                b"\n"
+            )
+            - 1
+        ),
     }
     results = {name: [timed(way) for _ in range(3)] for name, way in ways.items()}
     if any(listed != count for each in results.values() for _, listed in each):
@@ -115,13 +150,23 @@ def main() -> None:
         Site(directory, SITE, nodes=arguments.nodes, node_toml='[timing]\nlease = "10s"') as site,
         labkeeper.connect(site.endpoints, timeout=60) as lab,
     ):
-        until(lambda: all(node["role"] != "learner" for node in site.status()["nodes"]) or arguments.nodes % 2 == 0, "all nodes vote")
-        # The first use of pandas and xarray imports further libraries, which must not count for the system that goes first.
+        until(
+            lambda: (
+                all(node["role"] != "learner" for node in site.status()["nodes"])
+                or arguments.nodes % 2 == 0
+            ),
+            "all nodes vote",
+        )
+        # The first use of pandas and xarray imports further libraries, which must not count for the
+        # system that goes first.
         print("warming up", file=sys.stderr)
         compare(lab, Path(directory), 10, 1)
         compared = compare(lab, Path(directory), arguments.rows, arguments.rounds)
         listed = list_runs(site, lab, arguments.runs)
-    print(f"| {arguments.rows:,} rows | Labkeeper on {arguments.nodes} nodes | QCoDeS | Ratio of the speeds |\n|---|---|---|---|")
+    print(
+        f"| {arguments.rows:,} rows | Labkeeper on {arguments.nodes} nodes | QCoDeS | Ratio of the "
+        "speeds |\n|---|---|---|---|"
+    )
     for name, (ours, theirs) in compared.items():
         print(f"| {name} | {ours:.3f} s | {theirs:.3f} s | {theirs / ours:.1f} |")
     for name, took in listed.items():

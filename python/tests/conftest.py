@@ -1,4 +1,6 @@
-"""Fixtures with the demo lab and an extra test rack: one node that tests share, and three nodes for fault injection."""
+"""Fixtures with the demo lab and an extra test rack: one node that tests share, and three nodes for
+fault injection.
+"""
 
 import os
 
@@ -30,8 +32,10 @@ picky = { register = "holding:9", type = "u16", access = "rw", verify = { readba
 blind = { register = "holding:10", type = "u16", access = "w" }
 note = { register = "holding:12", type = "string(16)", access = "rw" }
 leak = { register = "coil:0", type = "bool", access = "rw", alarms = [{ name = "wet", type = "equals", value = true, priority = "high" }] }
-"""
-LAB = (ROOT / "deploy/demo/site.toml").read_text().replace('timeout = "300ms"', 'timeout = "1s"') + RACK
+"""  # noqa: E501
+LAB = (ROOT / "deploy/demo/site.toml").read_text().replace(
+    'timeout = "300ms"', 'timeout = "1s"'
+) + RACK
 # For sites that need no fast failover. Their nodes must not lose their leases on a busy host.
 LONG_LEASE = '[timing]\nlease = "10s"'
 
@@ -40,7 +44,12 @@ def settled(site):
     """Returns a client once every tag has been read."""
     lab = labkeeper.connect(site.endpoints, actor="ann", timeout=60)
     until(lambda: lab.get("**"), "the site is configured")
-    until(lambda: all(reading.is_good or reading.access == "write" for reading in lab.get("**").values()), "every tag is good")
+    until(
+        lambda: all(
+            reading.is_good or reading.access == "write" for reading in lab.get("**").values()
+        ),
+        "every tag is good",
+    )
     return lab
 
 
@@ -49,13 +58,17 @@ def _isolate_from_developer_settings(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         for name in ("ENDPOINTS", "TOKEN", "TOKEN_FILE", "CA_FILE"):
             patch.delenv(f"LABKEEPER_{name}", raising=False)
-        patch.setenv("LABKEEPER_CREDENTIALS", str(tmp_path_factory.mktemp("config") / "credentials.toml"))
+        patch.setenv(
+            "LABKEEPER_CREDENTIALS", str(tmp_path_factory.mktemp("config") / "credentials.toml")
+        )
         yield
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
-    with Site(tmp_path_factory.mktemp("site"), on_free_ports(LAB), nodes=1, node_toml=LONG_LEASE) as site:
+    with Site(
+        tmp_path_factory.mktemp("site"), on_free_ports(LAB), nodes=1, node_toml=LONG_LEASE
+    ) as site:
         yield site
 
 
@@ -80,8 +93,17 @@ def optics(tmp_path_factory):
     directory, code = tmp_path_factory.mktemp("optics"), Code(ROOT / "python/tests/optics")
     env = {"LABKEEPER_DRIVERS": str(directory / "drivers")}
     tool("install", code.folder, **env)
-    keys = {"segment": "hall", "driver": "python", "code": code.title, "digest": code.digest(), "class": "Spectrometer", "link": "own"}
-    text, _ = update_site(HEAD, "spec", keys | {"poll": "100ms", "timeout": "20s"}, tags(code.load("Spectrometer")))
+    keys = {
+        "segment": "hall",
+        "driver": "python",
+        "code": code.title,
+        "digest": code.digest(),
+        "class": "Spectrometer",
+        "link": "own",
+    }
+    text, _ = update_site(
+        HEAD, "spec", keys | {"poll": "100ms", "timeout": "20s"}, tags(code.load("Spectrometer"))
+    )
     with Site(directory, text, nodes=1, node_toml=LONG_LEASE, env=env) as site:
         with labkeeper.connect(site.endpoints, timeout=60) as lab:
             good(lab, "hall/spec/wavelengths")

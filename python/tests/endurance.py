@@ -1,4 +1,6 @@
-"""Runs the clients of faults.py against the site of `make endurance`. It reads one command per line, and replies with one line."""
+"""Runs the clients of faults.py against the site of `make endurance`. It reads one command per
+line, and replies with one line.
+"""
 
 import asyncio
 import itertools
@@ -32,7 +34,9 @@ class EnduranceWorkload(Workload):
             yield number
 
     def may_fail(self, error):
-        """Allows any failure, because owners are also cut off from their devices here. `check` verifies that nothing was executed."""
+        """Allows any failure, because owners are also cut off from their devices here. `check`
+        verifies that nothing was executed.
+        """
         return True
 
     def handle(self, command):
@@ -49,9 +53,13 @@ class EnduranceWorkload(Workload):
                 self.check()
             case _:
                 raise ValueError(command)
-        sets, runs = len(self.latencies[SET]) + len(self.latencies[SET_AIO]), len(self.latencies[WRITTEN])
+        sets, runs = (
+            len(self.latencies[SET]) + len(self.latencies[SET_AIO]),
+            len(self.latencies[WRITTEN]),
+        )
         return (
-            f"{sets} setpoints, {runs} actions ({self.unknown} unknown, {self.not_executed} failed), {len(self.latencies[WATCH])} updates"
+            f"{sets} setpoints, {runs} actions ({self.unknown} unknown, {self.not_executed} "
+            f"failed), {len(self.latencies[WATCH])} updates"
         )
 
 

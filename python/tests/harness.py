@@ -1,4 +1,6 @@
-"""Real nodes and simulated devices for this repository's tests, built on `labkeeper.testing`. The binary is $LABKEEPER_BIN."""
+"""Real nodes and simulated devices for this repository's tests, built on `labkeeper.testing`. The
+binary is $LABKEEPER_BIN.
+"""
 
 import json
 import locale
@@ -10,25 +12,55 @@ import tomllib
 from pathlib import Path
 from unittest import SkipTest
 
-from labkeeper.testing._cluster import DEADLINE_S, Cluster, Process, free_port, http, is_listening, until
+from labkeeper.testing._cluster import (
+    DEADLINE_S,
+    Cluster,
+    Process,
+    free_port,
+    http,
+    is_listening,
+    until,
+)
 
-__all__ = ["DEADLINE_S", "PROGRAM", "ROOT", "Process", "Site", "free_port", "http", "is_listening", "on_free_ports", "until"]
+__all__ = [
+    "DEADLINE_S",
+    "PROGRAM",
+    "ROOT",
+    "Process",
+    "Site",
+    "free_port",
+    "http",
+    "is_listening",
+    "on_free_ports",
+    "until",
+]
 
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAM = os.environ.get("LABKEEPER_BIN") or str(ROOT / "target/debug/labkeeper")
 
 
 def ignore_host_fonts_and_locale() -> None:
-    """Gives this process and its children the same fonts, text encoding and number format on every host."""
+    """Gives this process and its children the same fonts, text encoding and number format on every
+    host.
+    """
     os.environ.update(LC_ALL="C.UTF-8", FONTCONFIG_FILE=str(ROOT / "python/tests/fonts.conf"))
-    for name in ("LANGUAGE", "QT_FONT_DPI", "QT_QPA_PLATFORMTHEME", "QT_SCALE_FACTOR", "QT_STYLE_OVERRIDE"):
+    for name in (
+        "LANGUAGE",
+        "QT_FONT_DPI",
+        "QT_QPA_PLATFORMTHEME",
+        "QT_SCALE_FACTOR",
+        "QT_STYLE_OVERRIDE",
+    ):
         os.environ.pop(name, None)
     locale.setlocale(locale.LC_ALL, "")
 
 
 def released_program():
     """Returns the binary of version 0.3.0, or skips the test."""
-    chosen, built = os.environ.get("LABKEEPER_RELEASED_0_3"), ROOT / "target/released/labkeeper-0.3.0"
+    chosen, built = (
+        os.environ.get("LABKEEPER_RELEASED_0_3"),
+        ROOT / "target/released/labkeeper-0.3.0",
+    )
     if not chosen and not built.exists():
         raise SkipTest("it needs version 0.3.0; run `make released`")
     return chosen or str(built)
@@ -41,14 +73,38 @@ def on_free_ports(site):
 class Site(Cluster):
     """A context manager that runs a site, and simulates the devices that have `simulate`.
 
-    `node_toml` is appended to the [node] table. With `closed`, the site requires authentication and its admin is ann.
+    `node_toml` is appended to the [node] table. With `closed`, the site requires authentication and
+    its admin is ann.
     """
 
-    def __init__(self, directory, text, nodes=3, node_toml="", env=None, network=None, closed=False, program=PROGRAM):
-        simulate = any("simulate" in device for device in tomllib.loads(text).get("devices", {}).values())
-        names, proxy_for = [f"lab-{letter}" for letter in "abcde"[:nodes]], network and network.proxy_for
+    def __init__(
+        self,
+        directory,
+        text,
+        nodes=3,
+        node_toml="",
+        env=None,
+        network=None,
+        closed=False,
+        program=PROGRAM,
+    ):
+        simulate = any(
+            "simulate" in device for device in tomllib.loads(text).get("devices", {}).values()
+        )
+        names, proxy_for = (
+            [f"lab-{letter}" for letter in "abcde"[:nodes]],
+            network and network.proxy_for,
+        )
         super().__init__(
-            program, Path(directory), text, names, simulate=simulate, node_toml=node_toml, env=env, proxy_for=proxy_for, closed=closed
+            program,
+            Path(directory),
+            text,
+            names,
+            simulate=simulate,
+            node_toml=node_toml,
+            env=env,
+            proxy_for=proxy_for,
+            closed=closed,
         )
 
     def at(self, endpoint):
@@ -56,10 +112,17 @@ class Site(Cluster):
 
     def wait_for_sessions(self):
         """Waits until every node can own segments."""
-        until(lambda: sum(bool(node["session"]) for node in self.status()["nodes"]) == len(self.nodes), "all nodes have sessions")
+        until(
+            lambda: (
+                sum(bool(node["session"]) for node in self.status()["nodes"]) == len(self.nodes)
+            ),
+            "all nodes have sessions",
+        )
 
     def write_register(self, device, address, value):
-        """Changes a holding register of a simulated Modbus device, as another program or its front panel would."""
+        """Changes a holding register of a simulated Modbus device, as another program or its front
+        panel would.
+        """
         host, port = tomllib.loads(self.text)["devices"][device]["address"].split(":")
         with socket.create_connection((host, int(port))) as connection:
             request = struct.pack(">HHHBBHH", 1, 0, 6, 1, 6, address, value)
@@ -68,5 +131,7 @@ class Site(Cluster):
 
     def steps(self, device):
         """Returns the step counter of a simulated PLC."""
-        high, low = json.loads(http(self.plant.port, "GET", f"/devices/{device}/registers/input/0?count=2")[1])["values"]
+        high, low = json.loads(
+            http(self.plant.port, "GET", f"/devices/{device}/registers/input/0?count=2")[1]
+        )["values"]
         return high << 16 | low

@@ -1,4 +1,6 @@
-"""Actors that can be busy, and can fail in each way. `test_actors.py` installs them together with the examples of the guide."""
+"""Actors that can be busy, and can fail in each way. `test_actors.py` installs them together with
+the examples of the guide.
+"""
 
 import time
 from pathlib import Path

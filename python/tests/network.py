@@ -1,4 +1,6 @@
-"""A proxy in front of each node, so that a node can be partitioned from the others while clients still reach it."""
+"""A proxy in front of each node, so that a node can be partitioned from the others while clients
+still reach it.
+"""
 
 import asyncio
 import os
@@ -16,7 +18,11 @@ class Network:
         self.cut_off, self._nodes, started = None, [], threading.Event()
 
         async def run():
-            self._loop, self._stopped, self._servers = asyncio.get_running_loop(), asyncio.Event(), []
+            self._loop, self._stopped, self._servers = (
+                asyncio.get_running_loop(),
+                asyncio.Event(),
+                [],
+            )
             started.set()
             await self._stopped.wait()
             for server in self._servers:
@@ -35,7 +41,9 @@ class Network:
         """Starts a proxy for the node, and returns the address that the node must advertise."""
         port = free_port()
         self._nodes.append(node)
-        server = asyncio.start_server(lambda reader, writer: self._forward(node, reader, writer), "127.0.0.1", port)
+        server = asyncio.start_server(
+            lambda reader, writer: self._forward(node, reader, writer), "127.0.0.1", port
+        )
         self._servers.append(asyncio.run_coroutine_threadsafe(server, self._loop).result())
         return f"127.0.0.1:{port}"
 
@@ -43,7 +51,9 @@ class Network:
         async def pump(source, sink):
             try:
                 while data := await source.read(1 << 16):
-                    while caller and (self.cut_off in (caller, node) or self.broken_link == {caller, node}):
+                    while caller and (
+                        self.cut_off in (caller, node) or self.broken_link == {caller, node}
+                    ):
                         await asyncio.sleep(0.05)
                     sink.write(data)
                     await sink.drain()
@@ -52,8 +62,12 @@ class Network:
 
         with suppress(OSError, asyncio.CancelledError):
             node_reader, node_writer = await asyncio.open_connection("127.0.0.1", node.port)
-            caller = await asyncio.to_thread(self._calling_node, writer.get_extra_info("peername")[1])
-            await asyncio.gather(pump(reader, node_writer), pump(node_reader, writer), return_exceptions=True)
+            caller = await asyncio.to_thread(
+                self._calling_node, writer.get_extra_info("peername")[1]
+            )
+            await asyncio.gather(
+                pump(reader, node_writer), pump(node_reader, writer), return_exceptions=True
+            )
         writer.close()
 
     def _calling_node(self, port):
@@ -61,7 +75,9 @@ class Network:
         rows = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines())
         sockets = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{port:04X}")}
         for node in self._nodes:
-            for descriptor in Path(f"/proc/{node.process.pid}/fd").glob("*") if node.process else ():
+            for descriptor in (
+                Path(f"/proc/{node.process.pid}/fd").glob("*") if node.process else ()
+            ):
                 with suppress(OSError):
                     if os.readlink(descriptor) in sockets:
                         return node

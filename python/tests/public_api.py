@@ -1,6 +1,8 @@
-"""The public API of the package as lines of text: one for each name, base class, parameter and default value.
+"""The public API of the package as lines of text: one for each name, base class, parameter and
+default value.
 
-Before a release, record it: `python python/tests/public_api.py > tests/released/VERSION/promises/python.txt`.
+Before a release, record it: `python python/tests/public_api.py >
+tests/released/VERSION/promises/python.txt`.
 """
 
 import dataclasses
@@ -12,8 +14,19 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 # Each of these modules lists its public names in `__all__`.
-MODULES = ["", ".aio", ".driver", ".driver.bench", ".ophyd", ".program", ".qt", ".recording", ".testing"]
-# The special methods that callers rely on. Python and `dataclasses` generate others, which differ between versions of Python.
+MODULES = [
+    "",
+    ".aio",
+    ".driver",
+    ".driver.bench",
+    ".ophyd",
+    ".program",
+    ".qt",
+    ".recording",
+    ".testing",
+]
+# The special methods that callers rely on. Python and `dataclasses` generate others, which differ
+# between versions of Python.
 PROTOCOLS = re.compile("__(a?enter|a?exit|a?iter|len|getitem|contains|bool|int|float|call)__")
 
 
@@ -26,7 +39,10 @@ def _parameter_lines(name: str, function: Callable[..., Any], *, has_self: bool)
     parameters = list(inspect.signature(function).parameters.values())[has_self:]
     for position, parameter in enumerate(parameters, 1):
         if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
-            yield f"{name}() takes any {'arguments' if parameter.kind is parameter.VAR_POSITIONAL else 'keywords'}"
+            yield (
+                f"{name}() takes any "
+                f"{'arguments' if parameter.kind is parameter.VAR_POSITIONAL else 'keywords'}"
+            )
         elif not parameter.name.startswith("_"):
             if parameter.kind is not parameter.KEYWORD_ONLY:
                 yield f"{name}() takes {parameter.name} at position {position}"
@@ -45,10 +61,16 @@ def _function_lines(name: str, function: Callable[..., Any], *, has_self: bool) 
 
 
 def _members(cls: type[Any]) -> set[str]:
-    """The names that a class defines or annotates, and the attributes that its constructor assigns."""
+    """The names that a class defines or annotates, and the attributes that its constructor
+    assigns.
+    """
     constructor = vars(cls).get("__init__")
     instructions = dis.get_instructions(constructor) if inspect.isfunction(constructor) else ()
-    return {*vars(cls), *inspect.get_annotations(cls), *(op.argval for op in instructions if op.opname == "STORE_ATTR")}
+    return {
+        *vars(cls),
+        *inspect.get_annotations(cls),
+        *(op.argval for op in instructions if op.opname == "STORE_ATTR"),
+    }
 
 
 def _class_lines(name: str, cls: type[Any]) -> Iterator[str]:
@@ -57,15 +79,21 @@ def _class_lines(name: str, cls: type[Any]) -> Iterator[str]:
         if not base.__name__.startswith("_") and "._" not in base.__module__:
             yield f"{name} inherits from {base.__name__}"
     # Only the package can call a constructor that needs its private session.
-    if (_is_in_package(cls.__init__) or dataclasses.is_dataclass(cls)) and "session" not in inspect.signature(cls.__init__).parameters:
+    if (
+        _is_in_package(cls.__init__) or dataclasses.is_dataclass(cls)
+    ) and "session" not in inspect.signature(cls.__init__).parameters:
         yield from _parameter_lines(name, cls.__init__, has_self=True)
     for member in {member for base in package_bases for member in _members(base)}:
         value = inspect.getattr_static(cls, member, None)
         # The Qt binding adds `staticMetaObject`.
-        if (PROTOCOLS.fullmatch(member) or not member.startswith("_")) and member != "staticMetaObject":
+        if (
+            PROTOCOLS.fullmatch(member) or not member.startswith("_")
+        ) and member != "staticMetaObject":
             yield f"{name}.{member}"
             if inspect.isfunction(value) or isinstance(value, classmethod | staticmethod):
-                yield from _function_lines(f"{name}.{member}", getattr(cls, member), has_self=inspect.isfunction(value))
+                yield from _function_lines(
+                    f"{name}.{member}", getattr(cls, member), has_self=inspect.isfunction(value)
+                )
 
 
 def lines() -> set[str]:

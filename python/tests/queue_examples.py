@@ -1,4 +1,5 @@
-"""Runs the examples for queues, Ray and Dash against a real node: `make python-queues`. Each server runs only during its test.
+"""Runs the examples for queues, Ray and Dash against a real node: `make python-queues`. Each server
+runs only during its test.
 
 The Kafka broker is Tansu, unless $LABKEEPER_TEST_KAFKA names a disposable broker.
 """
@@ -28,9 +29,15 @@ pytestmark = pytest.mark.timeout(600)
 @contextlib.contextmanager
 def running(*command, port=None, **more):
     """Runs a command, and then kills it with all its children."""
-    with subprocess.Popen(list(map(str, command)), stdin=subprocess.DEVNULL, process_group=0, **more) as process:
+    with subprocess.Popen(
+        list(map(str, command)), stdin=subprocess.DEVNULL, process_group=0, **more
+    ) as process:
         try:
-            until(lambda: not port or is_listening(port) or process.poll() is not None, f"{command[0]} listens", 180)
+            until(
+                lambda: not port or is_listening(port) or process.poll() is not None,
+                f"{command[0]} listens",
+                180,
+            )
             assert process.poll() is None
             yield process
         finally:
@@ -43,11 +50,15 @@ def example(name):
 
 
 def send_across_a_restart(site, lab, directory, command, stored_position, take):
-    """Sets 1 to 6, of which 3 and 4 while the example is dead. Returns the values that `take` has received, in order."""
+    """Sets 1 to 6, of which 3 and 4 while the example is dead. Returns the values that `take` has
+    received, in order.
+    """
     received = []
 
     def has_received(value):
-        received.extend(sample["value"] for sample in map(json.loads, take()) if sample["tag"] == SETPOINTS)
+        received.extend(
+            sample["value"] for sample in map(json.loads, take()) if sample["tag"] == SETPOINTS
+        )
         assert sender.poll() is None
         return value in received
 
@@ -56,16 +67,23 @@ def send_across_a_restart(site, lab, directory, command, stored_position, take):
             lab.set(LEVEL, value, wait="verified")
 
     set_levels(0)
-    until(lambda: lab.history(SETPOINTS).to_pandas().value.tolist()[-1:] == [0], "the setpoints of earlier tests are recorded")
+    until(
+        lambda: lab.history(SETPOINTS).to_pandas().value.tolist()[-1:] == [0],
+        "the setpoints of earlier tests are recorded",
+    )
     with running(*command, SETPOINTS, env=site.env, cwd=directory) as sender:
         until(stored_position, "it has stored its first position")
         set_levels(1, 2)
         until(lambda: has_received(2), "the queue has the first samples")
-        # The position is stored after the samples. The next change of the position therefore includes them.
+        # The position is stored after the samples. The next change of the position therefore
+        # includes them.
         position = stored_position()
         until(lambda: stored_position() != position, "the position has advanced")
     set_levels(3, 4)
-    until(lambda: lab.history(SETPOINTS).to_pandas().value.tolist()[-1] == 4, "they are recorded before the restart")
+    until(
+        lambda: lab.history(SETPOINTS).to_pandas().value.tolist()[-1] == 4,
+        "they are recorded before the restart",
+    )
     with running(*command, SETPOINTS, env=site.env, cwd=directory) as sender:
         set_levels(5, 6)
         until(lambda: has_received(6), "the queue has the last sample")
@@ -78,29 +96,45 @@ def reader_of(file):
 
 def test_redis_gets_every_sample_once(site, lab, tmp_path):
     port = free_port()
-    with running("redis-server", "--bind", "127.0.0.1", "--port", port, "--save", "", port=port, cwd=tmp_path):
+    with running(
+        "redis-server", "--bind", "127.0.0.1", "--port", port, "--save", "", port=port, cwd=tmp_path
+    ):
         server = redis.Redis("127.0.0.1", port)
 
         def take():
             entries = server.xrange("labkeeper:samples")
-            return [fields[b"sample"] for entry, fields in entries if server.xdel("labkeeper:samples", entry)]
+            return [
+                fields[b"sample"]
+                for entry, fields in entries
+                if server.xdel("labkeeper:samples", entry)
+            ]
 
         command = *example("to_redis.py"), f"redis://127.0.0.1:{port}"
-        assert send_across_a_restart(site, lab, tmp_path, command, lambda: server.get("labkeeper:position"), take) == [1, 2, 3, 4, 5, 6]
+        assert send_across_a_restart(
+            site, lab, tmp_path, command, lambda: server.get("labkeeper:position"), take
+        ) == [1, 2, 3, 4, 5, 6]
 
 
 @contextlib.contextmanager
 def rabbitmq(directory):
-    """Runs RabbitMQ and its own port mapper on loopback, with all their files in a directory. Yields the URL."""
+    """Runs RabbitMQ and its own port mapper on loopback, with all their files in a directory.
+    Yields the URL.
+    """
     port, mapper = free_port(), free_port()
     (directory / "plugins").write_text("[].")
-    env = os.environ | {"HOME": str(directory), "ERL_EPMD_ADDRESS": "127.0.0.1", "ERL_EPMD_PORT": str(mapper)}
+    env = os.environ | {
+        "HOME": str(directory),
+        "ERL_EPMD_ADDRESS": "127.0.0.1",
+        "ERL_EPMD_PORT": str(mapper),
+    }
     settings = {
         "NODENAME": "test@localhost",
         "NODE_IP_ADDRESS": "127.0.0.1",
         "NODE_PORT": port,
         "DIST_PORT": free_port(),
-        "SERVER_ADDITIONAL_ERL_ARGS": "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
+        "SERVER_ADDITIONAL_ERL_ARGS": (
+            "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"
+        ),
         "MNESIA_BASE": directory / "data",
         "LOG_BASE": directory / "log",
         "ENABLED_PLUGINS_FILE": directory / "plugins",
@@ -108,8 +142,12 @@ def rabbitmq(directory):
         "CONF_ENV_FILE": directory / "rabbitmq-env.conf",
     }
     env |= {f"RABBITMQ_{name}": str(value) for name, value in settings.items()}
-    # The command on the PATH is Debian's wrapper, which would switch to the system's user and directories.
-    with running("epmd", port=mapper, env=env), running("/usr/lib/rabbitmq/bin/rabbitmq-server", port=port, env=env, cwd=directory):
+    # The command on the PATH is Debian's wrapper, which would switch to the system's user and
+    # directories.
+    with (
+        running("epmd", port=mapper, env=env),
+        running("/usr/lib/rabbitmq/bin/rabbitmq-server", port=port, env=env, cwd=directory),
+    ):
         yield f"amqp://127.0.0.1:{port}"
 
 
@@ -118,12 +156,26 @@ def test_rabbitmq_gets_every_sample(site, lab, tmp_path):
         channel = connection.channel()
 
         def take():
-            return list(iter(lambda: channel.basic_get("labkeeper.samples", auto_ack=True)[2], None))
+            return list(
+                iter(lambda: channel.basic_get("labkeeper.samples", auto_ack=True)[2], None)
+            )
 
-        command, position = (*example("to_rabbitmq.py"), url), reader_of(tmp_path / "rabbitmq.position")
-        assert send_across_a_restart(site, lab, tmp_path, command, position, take) == [1, 2, 3, 4, 5, 6]
+        command, position = (
+            (*example("to_rabbitmq.py"), url),
+            reader_of(tmp_path / "rabbitmq.position"),
+        )
+        assert send_across_a_restart(site, lab, tmp_path, command, position, take) == [
+            1,
+            2,
+            3,
+            4,
+            5,
+            6,
+        ]
         channel.queue_declare("labkeeper.samples", passive=True)
-        with running(*command, SETPOINTS, env=site.env, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as sender:
+        with running(
+            *command, SETPOINTS, env=site.env, cwd=tmp_path, stderr=subprocess.PIPE, text=True
+        ) as sender:
             stored = position()
             until(lambda: position() != stored, "it runs")
             channel.queue_delete("labkeeper.samples")
@@ -137,7 +189,16 @@ def servers():
         yield address
         return
     url = f"tcp://127.0.0.1:{(port := free_port())}"
-    with running(ROOT / "target/tansu/bin/tansu", "broker", "--silent", "--listener-url", url, "--advertised-listener-url", url, port=port):
+    with running(
+        ROOT / "target/tansu/bin/tansu",
+        "broker",
+        "--silent",
+        "--listener-url",
+        url,
+        "--advertised-listener-url",
+        url,
+        port=port,
+    ):
         yield f"127.0.0.1:{port}"
 
 
@@ -145,15 +206,35 @@ def test_kafka_gets_every_sample(site, lab, tmp_path, servers):
     topic = "labkeeper.samples"
     client = confluent_kafka.admin.AdminClient({"bootstrap.servers": servers})
     client.create_topics([confluent_kafka.admin.NewTopic(topic, 1, 1)])[topic].result(60)
-    partitions = until(lambda: client.list_topics(topic, timeout=60).topics[topic].partitions, "the topic exists")
-    with contextlib.closing(confluent_kafka.Consumer({"bootstrap.servers": servers, "group.id": "test"})) as consumer:
-        consumer.assign([confluent_kafka.TopicPartition(topic, partition, 0) for partition in partitions])
+    partitions = until(
+        lambda: client.list_topics(topic, timeout=60).topics[topic].partitions, "the topic exists"
+    )
+    with contextlib.closing(
+        confluent_kafka.Consumer({"bootstrap.servers": servers, "group.id": "test"})
+    ) as consumer:
+        consumer.assign(
+            [confluent_kafka.TopicPartition(topic, partition, 0) for partition in partitions]
+        )
 
         def take():
-            return [message.value() for message in consumer.consume(100, 0.1) if message.key() == SETPOINTS.encode()]
+            return [
+                message.value()
+                for message in consumer.consume(100, 0.1)
+                if message.key() == SETPOINTS.encode()
+            ]
 
-        command, position = (*example("to_kafka.py"), servers), reader_of(tmp_path / "kafka.position")
-        assert send_across_a_restart(site, lab, tmp_path, command, position, take) == [1, 2, 3, 4, 5, 6]
+        command, position = (
+            (*example("to_kafka.py"), servers),
+            reader_of(tmp_path / "kafka.position"),
+        )
+        assert send_across_a_restart(site, lab, tmp_path, command, position, take) == [
+            1,
+            2,
+            3,
+            4,
+            5,
+            6,
+        ]
 
 
 def test_ray_finds_the_extremes_in_the_files_of_several_segments(site, lab):
@@ -162,12 +243,22 @@ def test_ray_finds_the_extremes_in_the_files_of_several_segments(site, lab):
     until(lambda: {-900, 900} <= set(lab.history(LEVEL).to_pandas().value), "they are recorded")
     # Ray's sockets need a short path.
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        # Without this file, Ray queries the metadata addresses of cloud providers, even if its usage statistics are disabled.
+        # Without this file, Ray queries the metadata addresses of cloud providers, even if its
+        # usage statistics are disabled.
         Path(folder, "ray_bootstrap_config.yaml").write_text("{}")
-        env = site.env | {"HOME": folder, "RAY_ADDRESS": "local", "RAY_TMPDIR": folder, "RAY_USAGE_STATS_ENABLED": "0"}
+        env = site.env | {
+            "HOME": folder,
+            "RAY_ADDRESS": "local",
+            "RAY_TMPDIR": folder,
+            "RAY_USAGE_STATS_ENABLED": "0",
+        }
         env |= {"RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}  # Keeps Ray on loopback, on Linux too.
-        with running(*example("ray_history.py"), LEVEL, "cryo/**", env=env, stdout=subprocess.PIPE, text=True) as process:
-            rows = {row["tag"]: row for row in csv.DictReader(process.communicate()[0].splitlines())}
+        with running(
+            *example("ray_history.py"), LEVEL, "cryo/**", env=env, stdout=subprocess.PIPE, text=True
+        ) as process:
+            rows = {
+                row["tag"]: row for row in csv.DictReader(process.communicate()[0].splitlines())
+            }
     assert (float(rows[LEVEL]["min"]), float(rows[LEVEL]["max"])) == (-900, 900)
     assert int(rows["cryo/chiller-1/outlet_temperature"]["count"]) > 0
 
@@ -178,15 +269,28 @@ def test_dash_page_shows_new_values_and_reports_a_site_that_is_down(site, lab):
     def refresh():
         request = {
             "output": "..trend.figure...error.children..",
-            "outputs": [{"id": "trend", "property": "figure"}, {"id": "error", "property": "children"}],
+            "outputs": [
+                {"id": "trend", "property": "figure"},
+                {"id": "error", "property": "children"},
+            ],
             "inputs": [{"id": "tick", "property": "n_intervals", "value": 1}],
         }
-        return json.loads(http(port, "POST", "/_dash-update-component", json.dumps(request))[1])["response"]
+        return json.loads(http(port, "POST", "/_dash-update-component", json.dumps(request))[1])[
+            "response"
+        ]
 
     def newest():
-        return [(curve["name"], curve["y"][-1]) for curve in refresh().get("trend", {}).get("figure", {}).get("data", [])]
+        return [
+            (curve["name"], curve["y"][-1])
+            for curve in refresh().get("trend", {}).get("figure", {}).get("data", [])
+        ]
 
-    with running(*example("dash_page.py"), LEVEL, port=port, env=site.env | {"HOST": "127.0.0.1", "PORT": str(port)}):
+    with running(
+        *example("dash_page.py"),
+        LEVEL,
+        port=port,
+        env=site.env | {"HOST": "127.0.0.1", "PORT": str(port)},
+    ):
         assert b"Interval" in http(port, "GET", "/_dash-layout")[1]
         lab.set(LEVEL, 123, wait="verified")
         until(lambda: newest() == [(f"{LEVEL} (V)", 123)], "the plot shows the new value")

@@ -1,4 +1,6 @@
-"""Helpers for the driver tests and benchmark: the CLI tools, the rig's site configuration, and a process with a test-controlled lease."""
+"""Helpers for the driver tests and benchmark: the CLI tools, the rig's site configuration, and a
+process with a test-controlled lease.
+"""
 
 import contextlib
 import os
@@ -25,7 +27,9 @@ HEAD = '[site]\nname = "Rig"\nfailback = "off"\n[segments.hall]\n'
 def tool(*arguments, status=0, **env):
     """Runs `labkeeper driver`, and returns its output."""
     env = os.environ | {"LABKEEPER_PYTHON": sys.executable} | env
-    result = subprocess.run([PROGRAM, "driver", *map(str, arguments)], env=env, capture_output=True, text=True)
+    result = subprocess.run(
+        [PROGRAM, "driver", *map(str, arguments)], env=env, capture_output=True, text=True
+    )
     assert result.returncode == status, result.stdout + result.stderr
     return result.stdout + result.stderr
 
@@ -33,8 +37,20 @@ def tool(*arguments, status=0, **env):
 def site_toml(head=HEAD, **devices):
     """Returns a site.toml whose devices are given as (class, link) or (class, link, more keys)."""
     for name, (cls, link, *more) in devices.items():
-        keys = {"segment": "hall", "driver": "python", "code": RIG.title, "digest": RIG.digest(), "class": cls, "link": link}
-        head, _ = update_site(head, name, keys | {"poll": "100ms", "timeout": "20s"} | dict(*more), tags(RIG.load(cls)))
+        keys = {
+            "segment": "hall",
+            "driver": "python",
+            "code": RIG.title,
+            "digest": RIG.digest(),
+            "class": cls,
+            "link": link,
+        }
+        head, _ = update_site(
+            head,
+            name,
+            keys | {"poll": "100ms", "timeout": "20s"} | dict(*more),
+            tags(RIG.load(cls)),
+        )
     return head
 
 
@@ -44,8 +60,16 @@ def recorder():
 
 @contextlib.contextmanager
 def running(*command, **more):
-    """Starts a process that ends with the test. It gets every signal, even if the tests run under `nohup` or as a background job."""
-    wrappers = [shutil.which("setpriv"), "--pdeathsig", "KILL", shutil.which("env"), "--default-signal"]
+    """Starts a process that ends with the test. It gets every signal, even if the tests run under
+    `nohup` or as a background job.
+    """
+    wrappers = [
+        shutil.which("setpriv"),
+        "--pdeathsig",
+        "KILL",
+        shutil.which("env"),
+        "--default-signal",
+    ]
     with subprocess.Popen([*wrappers, *map(str, command)], **more) as process:
         try:
             yield process
@@ -56,8 +80,26 @@ def running(*command, **more):
 @contextlib.contextmanager
 def hosted(instrument, state):
     """Runs `driver host` for the valve, and yields its link."""
-    arguments = [RIG.folder, "--class", "Valve", "--listen", "127.0.0.1:0", "--state", state, "--set", f"cable={instrument.address}"]
-    with running(sys.executable, "-m", "labkeeper.driver", "host", *arguments, stdout=subprocess.PIPE, text=True) as host:
+    arguments = [
+        RIG.folder,
+        "--class",
+        "Valve",
+        "--listen",
+        "127.0.0.1:0",
+        "--state",
+        state,
+        "--set",
+        f"cable={instrument.address}",
+    ]
+    with running(
+        sys.executable,
+        "-m",
+        "labkeeper.driver",
+        "host",
+        *arguments,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as host:
         yield host.stdout.readline().split()[-1]
 
 
@@ -94,13 +136,25 @@ def boot_ns(ahead=0.0):
 
 
 class Leased(Process):
-    """An open valve process with its own link. The test acts as a frozen node, so only the lease timer kills the process."""
+    """An open valve process with its own link. The test acts as a frozen node, so only the lease
+    timer kills the process.
+    """
 
     def __init__(self, instrument, has_timer=True):
         super().__init__(RIG)
-        self.has_timer, self.responses = has_timer, (message for message in self.messages() if not message.HasField("push"))
+        self.has_timer, self.responses = (
+            has_timer,
+            (message for message in self.messages() if not message.HasField("push")),
+        )
         self.lease(120)
-        self.ask(hello={"protocol": 1, "class_name": "Valve", "link": "own", "settings": {"cable": {"text": instrument.address}}})
+        self.ask(
+            hello={
+                "protocol": 1,
+                "class_name": "Valve",
+                "link": "own",
+                "settings": {"cable": {"text": instrument.address}},
+            }
+        )
         assert self.ask(open=True).HasField("done")
 
     def lease(self, seconds):
@@ -119,7 +173,9 @@ class Leased(Process):
 
 
 def writes_late(has_timer, lease):
-    """Returns whether a write arrives from a process that is stopped between its check and its send, and resumed after its lease."""
+    """Returns whether a write arrives from a process that is stopped between its check and its
+    send, and resumed after its lease.
+    """
     with recorder() as instrument, contextlib.closing(Leased(instrument, has_timer)) as process:
         process.lease(lease)
         end = boot_ns(lease)

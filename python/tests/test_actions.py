@@ -34,17 +34,36 @@ class Point:
     gain: Gain = Gain.LOW
 
 
-def method(self, n: int = 0, points: list[Point] | None = None, pair: tuple[str, bool] = ("", False), kind: Literal["a"] = "a"):
+def method(
+    self,
+    n: int = 0,
+    points: list[Point] | None = None,
+    pair: tuple[str, bool] = ("", False),
+    kind: Literal["a"] = "a",
+):
     pass
 
 
 def test_dataclasses_and_numpy_values_become_json():
-    value = {"point": Point(np.float32(0.5), Gain.HIGH), "flags": (np.bool_(True), None), "trace": np.arange(3)}
-    assert json.loads(encode(value, "it")) == {"point": {"x": 0.5, "gain": 2}, "flags": [True, None], "trace": [0, 1, 2]}
+    value = {
+        "point": Point(np.float32(0.5), Gain.HIGH),
+        "flags": (np.bool_(True), None),
+        "trace": np.arange(3),
+    }
+    assert json.loads(encode(value, "it")) == {
+        "point": {"x": 0.5, "gain": 2},
+        "flags": [True, None],
+        "trace": [0, 1, 2],
+    }
     assert len(encode("x" * (JSON_BYTES_MAX - 2), "it")) == JSON_BYTES_MAX
     cycle = []
     cycle.append(cycle)
-    for bad, message in [("x" * JSON_BYTES_MAX, "4096 bytes"), (np.zeros(10**6), "array tag"), (np.nan, "nan"), (cycle, "nested")]:
+    for bad, message in [
+        ("x" * JSON_BYTES_MAX, "4096 bytes"),
+        (np.zeros(10**6), "array tag"),
+        (np.nan, "nan"),
+        (cycle, "nested"),
+    ]:
         with pytest.raises(ValueError, match=message):
             encode(bad, "it")
     with pytest.raises(TypeError, match="must not contain a set"):
@@ -52,7 +71,9 @@ def test_dataclasses_and_numpy_values_become_json():
 
 
 def test_arguments_are_converted_to_their_annotations():
-    bound = Parameters(method).bind({"n": 2.0, "points": [{"x": 1, "gain": "HIGH"}], "pair": ["b", True]})
+    bound = Parameters(method).bind(
+        {"n": 2.0, "points": [{"x": 1, "gain": "HIGH"}], "pair": ["b", True]}
+    )
     assert repr(bound.args) == repr((2, [Point(1.0, Gain.HIGH)], ("b", True), "a"))
 
 
@@ -94,18 +115,30 @@ def test_unsupported_methods_are_rejected_when_the_class_is_defined():
 def test_site_file_lists_parameters_and_keeps_a_timeout_that_the_user_added():
     def actions(text):
         text, _ = update_site(text, "stage", {}, tags(ACTORS.load("Stage")))
-        return text, {name: keys.get("action") for name, keys in tomllib.loads(text)["devices"]["stage"]["tags"].items()}
+        return text, {
+            name: keys.get("action")
+            for name, keys in tomllib.loads(text)["devices"]["stage"]["tags"].items()
+        }
 
     text, found = actions("")
     assert found["acquire"] == {"parameters": ["exposure", "averages", "mode"]}
     assert found["scan"] == {"timeout": "2min", "parameters": ["points"]}
-    assert actions(text.replace('{ parameters = ["position"]', '{ timeout = "9s", parameters = ["position"]'))[1]["move"]["timeout"] == "9s"
+    assert (
+        actions(
+            text.replace(
+                '{ parameters = ["position"]', '{ timeout = "9s", parameters = ["position"]'
+            )
+        )[1]["move"]["timeout"]
+        == "9s"
+    )
 
 
 def test_existing_action_with_one_value_does_not_gain_a_key_of_level_3():
     def action_after(name, **options):
         cls, old = ACTORS.load("Stage"), f"[devices.stage.tags.{name}]\naction = true\n"
-        text, _ = update_site(old, "stage", {}, tags(cls), value_actions=value_actions(cls), **options)
+        text, _ = update_site(
+            old, "stage", {}, tags(cls), value_actions=value_actions(cls), **options
+        )
         return tomllib.loads(text)["devices"]["stage"]["tags"][name]["action"]
 
     assert action_after("move") is True
@@ -119,7 +152,10 @@ def test_bench_runs_actions_with_arguments_results_and_steps():
         pid = bench.read("pid")
         for arguments, message in [
             ({}, "the argument exposure is missing"),
-            ({"exposure": 1, "avg": 2}, "no parameter avg; the parameters are: exposure, averages, mode"),
+            (
+                {"exposure": 1, "avg": 2},
+                "no parameter avg; the parameters are: exposure, averages, mode",
+            ),
             ({"exposure": "long"}, "exposure must be float, not 'long'"),
             ({"exposure": 1, "averages": 1.5}, "averages must be int"),
             ({"exposure": -1}, "must not be negative"),
@@ -127,7 +163,10 @@ def test_bench_runs_actions_with_arguments_results_and_steps():
             with pytest.raises(DeviceError, match=message):
                 bench.run("acquire", arguments=arguments)
         assert (bench.read("received"), bench.read("pid")) == (0, pid)
-        assert bench.run("acquire", arguments={"exposure": 2, "averages": np.int64(3)}) == {"low": 6, "high": None}
+        assert bench.run("acquire", arguments={"exposure": 2, "averages": np.int64(3)}) == {
+            "low": 6,
+            "high": None,
+        }
         assert (bench.run("move", 2), bench.run("move", arguments={"position": 3})) == (2, 3)
         assert bench.run("scan", 1) == {"points": 1}
 
@@ -135,9 +174,20 @@ def test_bench_runs_actions_with_arguments_results_and_steps():
         assert (next(steps), bench.read("received"), next(steps)) == ("point 0", 6, "point 1")
         steps.close()
         assert bench.read("received") == 8
-        assert bench.twin.received == ["ACQUIRE 2.0 3 light", "MOVE 2", "MOVE 3", "POINT", "HALT", "POINT", "POINT", "HALT"]
+        assert bench.twin.received == [
+            "ACQUIRE 2.0 3 light",
+            "MOVE 2",
+            "MOVE 3",
+            "POINT",
+            "HALT",
+            "POINT",
+            "POINT",
+            "HALT",
+        ]
 
-        with pytest.raises(OSError, match="text ran to its end, but its result must fit into 4096 bytes"):
+        with pytest.raises(
+            OSError, match="text ran to its end, but its result must fit into 4096 bytes"
+        ):
             bench.run("text", arguments={"length": 5_000})
         with pytest.raises(Crashed, match="garbled"):
             bench.run("text", arguments={"length": 1, "parse": True})
@@ -170,7 +220,10 @@ def test_bench_delivers_changes():
     with Bench(ACTORS.folder, "Follower", timeout=20) as bench:
         for value in (1.5, None, 2):
             bench.deliver("hall/source/level", value)
-        until(lambda: bench.twin.received == ["FOLLOW 1.5", "FOLLOW 2"], "the good readings are followed")
+        until(
+            lambda: bench.twin.received == ["FOLLOW 1.5", "FOLLOW 2"],
+            "the good readings are followed",
+        )
         assert bench.read("subscription_failed") is False
         with pytest.raises(Exception, match="does not subscribe to hall/source/other"):
             bench.deliver("hall/source/other", 1)

@@ -20,8 +20,17 @@ PAGE = ROOT / "docs/guides/python-actions.md"
 
 
 def add_device(text, code, name, cls, link, **more):
-    keys = {"segment": "hall", "driver": "python", "code": code.title, "digest": code.digest(), "class": cls, "link": link}
-    return update_site(text, name, keys | {"poll": "100ms", "timeout": "20s"} | more, tags(code.load(cls)))[0]
+    keys = {
+        "segment": "hall",
+        "driver": "python",
+        "code": code.title,
+        "digest": code.digest(),
+        "class": cls,
+        "link": link,
+    }
+    return update_site(
+        text, name, keys | {"poll": "100ms", "timeout": "20s"} | more, tags(code.load(cls))
+    )[0]
 
 
 def page_blocks():
@@ -39,16 +48,26 @@ def env(tmp_path_factory):
 def hall(tmp_path_factory, env):
     """One node with the test drivers."""
     with contextlib.ExitStack() as stack:
-        stage, follower = (stack.enter_context(contextlib.closing(TwinServer(ACTORS.load("Stage")))) for _ in range(2))
+        stage, follower = (
+            stack.enter_context(contextlib.closing(TwinServer(ACTORS.load("Stage"))))
+            for _ in range(2)
+        )
         text = add_device(HEAD, ACTORS, "stage", "Stage", f"tcp://{stage.address}", timeout="1s")
         text = add_device(text, ACTORS, "follower", "Follower", f"tcp://{follower.address}")
         text = add_device(text, ACTORS, "source", "Source", "own")
         text = add_device(text, ACTORS, "misspelled", "Misspelled", "own")
-        text += '[interlocks.low]\nstage = "interlock"\nrequire = "hall/source/level < 5"\ntags = ["hall/stage/sweep"]\n'
-        site = stack.enter_context(Site(tmp_path_factory.mktemp("site"), text, nodes=1, node_toml=LONG_LEASE, env=env))
+        text += (
+            '[interlocks.low]\nstage = "interlock"\nrequire = "hall/source/level < 5"\n'
+            'tags = ["hall/stage/sweep"]\n'
+        )
+        site = stack.enter_context(
+            Site(tmp_path_factory.mktemp("site"), text, nodes=1, node_toml=LONG_LEASE, env=env)
+        )
         lab = stack.enter_context(labkeeper.Lab(site.endpoints, actor="ann", timeout=30))
         good(lab, "hall/stage/received")
-        yield SimpleNamespace(site=site, lab=lab, stage=stage.twin.received, follower=follower.twin.received)
+        yield SimpleNamespace(
+            site=site, lab=lab, stage=stage.twin.received, follower=follower.twin.received
+        )
 
 
 def test_named_arguments_give_a_result_once_for_each_key(hall):
@@ -56,7 +75,12 @@ def test_named_arguments_give_a_result_once_for_each_key(hall):
     assert lab.read(tag).parameters == ("exposure", "averages", "mode")
     first = lab.run(tag, arguments={"exposure": 0.5, "averages": 4}, key="point-1")
     again = lab.run(tag, arguments={"averages": 4, "exposure": 0.5}, key="point-1")
-    assert first.result == again.result == lab.command(key="point-1").result == {"low": 2, "high": None}
+    assert (
+        first.result
+        == again.result
+        == lab.command(key="point-1").result
+        == {"low": 2, "high": None}
+    )
     with pytest.raises(labkeeper.Rejected):
         lab.run(tag, arguments={"exposure": 0.6}, key="point-1")
     with pytest.raises(labkeeper.DeviceFailed, match="no parameter avg"):
@@ -66,11 +90,18 @@ def test_named_arguments_give_a_result_once_for_each_key(hall):
     )
     assert '{"averages":4,"exposure":0.5}' in hall.site.cli("audit", "ls")
     lab.measure("hall/stage/received")
-    assert [line for line in hall.stage if line.startswith("ACQUIRE")] == ["ACQUIRE 0.5 4 light", "ACQUIRE 2.0 3 dark"]
+    assert [line for line in hall.stage if line.startswith("ACQUIRE")] == [
+        "ACQUIRE 0.5 4 light",
+        "ACQUIRE 2.0 3 dark",
+    ]
 
 
 def test_limits_of_a_tag_apply_to_its_named_argument(hall):
-    assert hall.lab.run("hall/stage/move", arguments={"position": 4}).result == hall.lab.run("hall/stage/move", 4).result == 4
+    assert (
+        hall.lab.run("hall/stage/move", arguments={"position": 4}).result
+        == hall.lab.run("hall/stage/move", 4).result
+        == 4
+    )
     with pytest.raises(labkeeper.Rejected, match="11"):
         hall.lab.run("hall/stage/move", arguments={"position": 11})
     with pytest.raises(labkeeper.Rejected, match="takes no named arguments"):
@@ -80,10 +111,16 @@ def test_limits_of_a_tag_apply_to_its_named_argument(hall):
 def test_action_of_a_device_object_is_called_like_a_method(hall):
     stage = hall.lab["hall/stage"]
     assert stage.acquire(0.5, averages=10) == {"low": 5, "high": None} and stage.move(3) == 3
-    for call in (lambda: stage.acquire(1, exposure=2), lambda: stage.acquire(1, 2, "dark", 4), lambda: stage.acquire(1, key="k")):
+    for call in (
+        lambda: stage.acquire(1, exposure=2),
+        lambda: stage.acquire(1, 2, "dark", 4),
+        lambda: stage.acquire(1, key="k"),
+    ):
         with pytest.raises(TypeError, match=r"takes \(exposure, averages, mode\)"):
             call()
-    assert [stage.acquire.run(arguments={"exposure": 1}, key="as a method").replayed for _ in range(2)] == [False, True]
+    assert [
+        stage.acquire.run(arguments={"exposure": 1}, key="as a method").replayed for _ in range(2)
+    ] == [False, True]
 
 
 def test_value_error_before_any_send_fails_only_the_command(hall):
@@ -116,7 +153,10 @@ def test_long_action_reports_progress_lets_getters_run_and_can_be_stopped(hall):
 
 def test_interlock_that_trips_during_a_step_stops_the_action_and_lets_it_clean_up(hall):
     lab = hall.lab
-    running = until(lambda: lab.run("hall/stage/sweep", wait="committed", check=False), "the interlock allows the action")
+    running = until(
+        lambda: lab.run("hall/stage/sweep", wait="committed", check=False),
+        "the interlock allows the action",
+    )
     until(lambda: lab.command(running.id).progress, "the first step has ended")
     lab.set("hall/source/level", 9)
     with pytest.raises(labkeeper.OutcomeUnknown, match="interlock low"):
@@ -130,14 +170,25 @@ def test_changes_reach_the_driver_and_an_unknown_tag_raises_an_alarm(hall):
         until(lambda level=level: f"FOLLOW {level}" in hall.follower, "the change is handled")
     assert hall.follower[-2:] == ["FOLLOW 1", "FOLLOW 2"]
     assert good(hall.lab, "hall/follower/subscription_failed") is False
-    assert good(hall.lab, "hall/misspelled/subscription_error", bool) == "hall/source/levle: the site has no such tag"
-    until(lambda: [alarm for alarm in hall.lab.alarms() if "misspelled/subscription_failed" in alarm.name], "the alarm is raised")
+    assert (
+        good(hall.lab, "hall/misspelled/subscription_error", bool)
+        == "hall/source/levle: the site has no such tag"
+    )
+    until(
+        lambda: [
+            alarm for alarm in hall.lab.alarms() if "misspelled/subscription_failed" in alarm.name
+        ],
+        "the alarm is raised",
+    )
 
 
 def test_drivers_from_the_docs_have_their_actions():
     names = {"__name__": __name__}
     exec("\n".join(page_blocks()), names)
-    assert tags(names["Spectrometer"])["acquire"]["action"] == {"timeout": "30s", "parameters": ["exposure", "averages"]}
+    assert tags(names["Spectrometer"])["acquire"]["action"] == {
+        "timeout": "30s",
+        "parameters": ["exposure", "averages"],
+    }
     assert "home" in tags(names["Stage"]) and "subscription_failed" in tags(names["Shutter"])
     assert tags(names["Magnet"])["field"]["done"] == "field_done"
 
@@ -145,7 +196,10 @@ def test_drivers_from_the_docs_have_their_actions():
 def test_failover_keeps_a_result_and_never_resumes_a_long_action(tmp_path, env):
     with contextlib.closing(TwinServer(ACTORS.load("Stage"))) as stage:
         text = add_device(HEAD, ACTORS, "stage", "Stage", f"tcp://{stage.address}")
-        with Site(tmp_path, text, env=env) as site, labkeeper.Lab(site.endpoints, timeout=30) as lab:
+        with (
+            Site(tmp_path, text, env=env) as site,
+            labkeeper.Lab(site.endpoints, timeout=30) as lab,
+        ):
             pid = good(lab, "hall/stage/pid")
             first = lab.run("hall/stage/acquire", arguments={"exposure": 2}, key="a")
             running = lab.run("hall/stage/scan", 10**6, wait="committed")
@@ -155,5 +209,9 @@ def test_failover_keeps_a_result_and_never_resumes_a_long_action(tmp_path, env):
                 running.wait(60, until="written")
             seen(lab, "hall/stage/pid", lambda reading: reading.is_good and reading.value != pid)
             count = lab.measure("hall/stage/received").value
-            assert lab.run("hall/stage/acquire", arguments={"exposure": 2}, key="a").result == first.result == {"low": 2, "high": None}
+            assert (
+                lab.run("hall/stage/acquire", arguments={"exposure": 2}, key="a").result
+                == first.result
+                == {"low": 2, "high": None}
+            )
             assert lab.measure("hall/stage/received").value == count

@@ -18,17 +18,26 @@ from labkeeper._wire import pb, to_value
 from labkeeper.driver._code import Code
 from labkeeper.program import Computed, Kept, Program, timer
 
-BLOCKS = re.findall(r"^```python\n(.*?)^```", (ROOT / "docs/guides/actors.md").read_text(), re.MULTILINE | re.DOTALL)
+BLOCKS = re.findall(
+    r"^```python\n(.*?)^```", (ROOT / "docs/guides/actors.md").read_text(), re.MULTILINE | re.DOTALL
+)
 TAKE = "hall/counter/take"
 
 
 @pytest.fixture(scope="module")
 def project(tmp_path_factory):
-    """Returns the code of the guide's actors and of `mailroom.py`, and the environment in which it is installed."""
-    folder, env = tmp_path_factory.mktemp("guide"), {"LABKEEPER_DRIVERS": str(tmp_path_factory.mktemp("drivers"))}
+    """Returns the code of the guide's actors and of `mailroom.py`, and the environment in which it
+    is installed.
+    """
+    folder, env = (
+        tmp_path_factory.mktemp("guide"),
+        {"LABKEEPER_DRIVERS": str(tmp_path_factory.mktemp("drivers"))},
+    )
     (folder / "pyproject.toml").write_text('[project]\nname = "guide"\nversion = "1"\n')
     classes = [block for block in BLOCKS if "(Computed)" in block]
-    (folder / "guide.py").write_text("\n".join([*classes, (Path(__file__).parent / "mailroom.py").read_text()]))
+    (folder / "guide.py").write_text(
+        "\n".join([*classes, (Path(__file__).parent / "mailroom.py").read_text()])
+    )
     tool("install", folder, **env)
     return Code(folder), env
 
@@ -43,11 +52,18 @@ def site_with(code, **classes):
 @pytest.fixture(scope="module")
 def site(tmp_path_factory, project):
     code, env = project
-    text = site_with(code, counter="Counter", session="Session", left="Relay", right="Relay", clerk="Clerk")
+    text = site_with(
+        code, counter="Counter", session="Session", left="Relay", right="Relay", clerk="Clerk"
+    )
     # The sender's device timeout is the default deadline of its commands.
     text = add_device(text, code, "sender", "Clerk", "none", timeout="3s")
-    text += '[interlocks.full]\nstage = "interlock"\nrequire = "hall/counter/number < 1000"\ntags = ["hall/clerk/stamps"]\n'
-    with Site(tmp_path_factory.mktemp("site"), text, nodes=1, node_toml=LONG_LEASE, env=env) as site:
+    text += (
+        '[interlocks.full]\nstage = "interlock"\nrequire = "hall/counter/number < 1000"\n'
+        'tags = ["hall/clerk/stamps"]\n'
+    )
+    with Site(
+        tmp_path_factory.mktemp("site"), text, nodes=1, node_toml=LONG_LEASE, env=env
+    ) as site:
         with labkeeper.Lab(site.endpoints, timeout=30) as lab:
             for tag in ("counter/number", "session/user", "clerk/letters", "sender/letters"):
                 good(lab, f"hall/{tag}")
@@ -61,7 +77,12 @@ def lab(site):
 
 
 def alarm(lab, name):
-    return until(lambda: next((alarm for alarm in lab.alarms() if name in alarm.name and alarm.active), None), f"{name} is raised")
+    return until(
+        lambda: next(
+            (alarm for alarm in lab.alarms() if name in alarm.name and alarm.active), None
+        ),
+        f"{name} is raised",
+    )
 
 
 def test_examples_print_what_they_show(site, monkeypatch, capsys):
@@ -103,13 +124,24 @@ def test_interlock_refuses_an_assignment_and_its_safe_value_outlasts_the_trip(la
     with pytest.raises(labkeeper.DeviceFailed, match="interlock full"):
         lab.run("hall/clerk/add_stamps", 1)
     lab.set("hall/counter/number", 0)
-    assert until(lambda: lab.run("hall/clerk/add_stamps", 1, check=False), "the interlock allows it").result == 1
+    assert (
+        until(
+            lambda: lab.run("hall/clerk/add_stamps", 1, check=False), "the interlock allows it"
+        ).result
+        == 1
+    )
 
 
 def test_restart_does_not_undo_the_safe_value_of_an_interlock(site, lab):
     lab.set("hall/clerk/stamps", 3, wait="verified")
     lab.set("hall/counter/number", 1000)
-    until(lambda: "interlock full" in (lost.cause if (lost := lab.read("hall/clerk/stamps").setpoint.lost) else ""), "it is made safe")
+    until(
+        lambda: (
+            "interlock full"
+            in (lost.cause if (lost := lab.read("hall/clerk/stamps").setpoint.lost) else "")
+        ),
+        "it is made safe",
+    )
     lab.set("hall/counter/number", 0)
     until(lambda: "healthy" in site.cli("interlocks"), "the trip has ended")
     with pytest.raises(labkeeper.OutcomeUnknown):
@@ -124,9 +156,14 @@ def test_cast_outlasts_its_senders_timeout_in_a_bounded_mailbox(lab):
     queued = [lab.run("hall/clerk/file", wait="committed") for _ in range(30)]
     with pytest.raises(labkeeper.Rejected, match="LAB3023"):
         lab.run("hall/clerk/file", wait="committed")
-    until(lambda: (lab.now() - message.steps["committed"]).total_seconds() > 3, "the sender's timeout has passed")
+    until(
+        lambda: (lab.now() - message.steps["committed"]).total_seconds() > 3,
+        "the sender's timeout has passed",
+    )
     work.cancel()
-    assert [each.wait(60).result for each in (message, *queued)] == list(range(before + 1, before + 32))
+    assert [each.wait(60).result for each in (message, *queued)] == list(
+        range(before + 1, before + 32)
+    )
     assert not any(each.replayed for each in queued)
 
 
@@ -145,8 +182,13 @@ def test_lost_cast_raises_an_alarm(lab):
 
 def test_cycle_of_calls_is_named_and_a_chain_is_not(lab):
     assert lab.run("hall/left/forward", arguments={"route": ["right"]}).result == "arrived"
-    for route, cycle in ((["right", "left"], "right -> hall/left/forward -> hall/right/forward"), (["left"], "left -> hall/left/forward")):
-        with pytest.raises(labkeeper.OutcomeUnknown, match=f"will not be repeated; deadlock: {cycle}"):
+    for route, cycle in (
+        (["right", "left"], "right -> hall/left/forward -> hall/right/forward"),
+        (["left"], "left -> hall/left/forward"),
+    ):
+        with pytest.raises(
+            labkeeper.OutcomeUnknown, match=f"will not be repeated; deadlock: {cycle}"
+        ):
             lab.run("hall/left/forward", arguments={"route": route})
     assert lab.run("hall/right/forward", arguments={"route": ["left"]}).result == "arrived"
 
@@ -185,9 +227,14 @@ def test_new_process_ignores_a_failed_setpoint_but_not_a_safe_value(outcome, pow
     class Heat(Computed):
         power = Kept(50, safe=0)
 
-    setpoint, drift = {"value": to_value(80), "state": "COMMAND_STATE_FAILED"}, {"outcome": f"RECONCILE_OUTCOME_{outcome}"}
+    setpoint, drift = (
+        {"value": to_value(80), "state": "COMMAND_STATE_FAILED"},
+        {"outcome": f"RECONCILE_OUTCOME_{outcome}"},
+    )
     actor, lab = Heat(), Mock()
-    lab._execute.return_value.tags = [pb.TagReading(tag="hall/heat/power", setpoint=setpoint, drift=drift)]
+    lab._execute.return_value.tags = [
+        pb.TagReading(tag="hall/heat/power", setpoint=setpoint, drift=drift)
+    ]
     vars(actor).update(_hello=Mock(device="hall/heat", timeout_ms=1000), _connect=lambda **_: lab)
     actor.open()
     assert actor.power == power
@@ -195,18 +242,39 @@ def test_new_process_ignores_a_failed_setpoint_but_not_a_safe_value(outcome, pow
 
 def test_timer_reports_that_it_needs_level_4(tmp_path, project):
     code, env = project
-    site = Site(tmp_path, site_with(code, session="Session"), nodes=1, node_toml=LONG_LEASE, env=env, program=released_program())
+    site = Site(
+        tmp_path,
+        site_with(code, session="Session"),
+        nodes=1,
+        node_toml=LONG_LEASE,
+        env=env,
+        program=released_program(),
+    )
     with site, labkeeper.Lab(site.endpoints, timeout=30) as lab:
-        good(lab, "hall/session/timer_error", lambda error: "count: " in error and "feature level 4" in error)
+        good(
+            lab,
+            "hall/session/timer_error",
+            lambda error: "count: " in error and "feature level 4" in error,
+        )
         assert "Traceback" not in (site.leader().dir / "log").read_text()
 
 
 def test_power_cut_pauses_a_timer_and_a_failing_start_expires_a_setpoint(tmp_path, project):
     code, env = project
     fault, number = tmp_path / "fault", "hall/fragile/number"
-    text = add_device(site_with(code, counter="Counter"), code, "fragile", "Fragile", "none", settings={"fault": str(fault)})
+    text = add_device(
+        site_with(code, counter="Counter"),
+        code,
+        "fragile",
+        "Fragile",
+        "none",
+        settings={"fault": str(fault)},
+    )
     text = text.replace("[site]", '[site]\nresume_within = "1s"')
-    with Site(tmp_path, text, nodes=1, env=env) as site, labkeeper.Lab(site.endpoints, timeout=30) as lab:
+    with (
+        Site(tmp_path, text, nodes=1, env=env) as site,
+        labkeeper.Lab(site.endpoints, timeout=30) as lab,
+    ):
         good(lab, number)
         lab.set(number, 5, wait="verified")
         lab.run("hall/fragile/switch_on_later")
@@ -256,5 +324,11 @@ def test_twenty_calls_return_1_to_20_and_a_timer_expires_across_a_failover(tmp_p
             numbers = list(pool.map(take, range(12)))
             numbers += pool.map(take, range(8))
         assert sorted(numbers) == list(range(1, 21))
-        released = until(lambda: (user := lab.read("hall/session/user").setpoint).value == "" and user, "the timer has expired")
-        assert (released.revision, good(lab, "hall/counter/number", lambda number: number >= 20)) == (2, 20)
+        released = until(
+            lambda: (user := lab.read("hall/session/user").setpoint).value == "" and user,
+            "the timer has expired",
+        )
+        assert (
+            released.revision,
+            good(lab, "hall/counter/number", lambda number: number >= 20),
+        ) == (2, 20)

@@ -1,4 +1,6 @@
-"""Alarms and interlocks whose input is in another segment, with one owner, two owners, and a failed link between the owners."""
+"""Alarms and interlocks whose input is in another segment, with one owner, two owners, and a failed
+link between the owners.
+"""
 
 import pytest
 from conftest import LONG_LEASE
@@ -46,7 +48,7 @@ stage = "interlock"
 require = "cold/water/flow > 0"
 max_age = "10m"
 tags = ["hot/oven/heater"]
-"""
+"""  # noqa: E501
 
 
 class SiteAtHome(Site):
@@ -59,19 +61,39 @@ class SiteAtHome(Site):
 
 @pytest.fixture
 def plant(request, tmp_path):
-    code, env = Code(ROOT / "python/tests/sensors"), {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}
+    code, env = (
+        Code(ROOT / "python/tests/sensors"),
+        {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")},
+    )
     tool("install", code.folder, **env)
-    keys = {"segment": "cold", "driver": "python", "code": code.title, "digest": code.digest(), "class": "Flow", "link": "own"}
-    text, _ = update_site(on_free_ports(SITE), "water", keys | {"timeout": "20s"}, tags(code.load("Flow")))
+    keys = {
+        "segment": "cold",
+        "driver": "python",
+        "code": code.title,
+        "digest": code.digest(),
+        "class": "Flow",
+        "link": "own",
+    }
+    text, _ = update_site(
+        on_free_ports(SITE), "water", keys | {"timeout": "20s"}, tags(code.load("Flow"))
+    )
     with (
         Network() as network,
-        SiteAtHome(tmp_path, text, nodes=request.param, node_toml=TIMING, env=env, network=network) as site,
+        SiteAtHome(
+            tmp_path, text, nodes=request.param, node_toml=TIMING, env=env, network=network
+        ) as site,
         labkeeper.connect(site.endpoints, timeout=60) as lab,
     ):
         if request.param > 1:
-            until(lambda: [site.owner(name).name for name in ("hot", "cold")] == ["lab-b", "lab-c"], "the segments are at home")
+            until(
+                lambda: [site.owner(name).name for name in ("hot", "cold")] == ["lab-b", "lab-c"],
+                "the segments are at home",
+            )
         good(lab, "cold/water/flow")
-        until(lambda: site.json("interlocks")["interlocks"][0]["blocks"] is False, "the oven's owner has the input")
+        until(
+            lambda: site.json("interlocks")["interlocks"][0]["blocks"] is False,
+            "the oven's owner has the input",
+        )
         lab.set("hot/oven/heater", 70, wait="verified")
         site.network, site.lab = network, lab
         yield site
@@ -83,8 +105,19 @@ def active(lab, name):
 
 def check_short_change(lab):
     lab.run("cold/water/dip")
-    until(lambda: any(alarm.name.endswith("/dry") and alarm.state == "returned" for alarm in lab.alarms()), "the dip has raised the alarm")
-    until(lambda: any(alarm.name.endswith("/margin/low") and alarm.state == "returned" for alarm in lab.alarms()), "it was computed")
+    until(
+        lambda: any(
+            alarm.name.endswith("/dry") and alarm.state == "returned" for alarm in lab.alarms()
+        ),
+        "the dip has raised the alarm",
+    )
+    until(
+        lambda: any(
+            alarm.name.endswith("/margin/low") and alarm.state == "returned"
+            for alarm in lab.alarms()
+        ),
+        "it was computed",
+    )
 
 
 @pytest.mark.parametrize("plant", [1, 3], indirect=True)
@@ -93,15 +126,26 @@ def test_short_change_raises_the_alarm_and_a_broken_sensor_is_announced(plant):
     check_short_change(lab)
 
     lab.run("cold/water/fail")
-    until(lambda: lab.read("hot/oven/heater").value == 0, "the interlock trips long before its max_age")
+    until(
+        lambda: lab.read("hot/oven/heater").value == 0,
+        "the interlock trips long before its max_age",
+    )
     alarm = until(lambda: active(lab, "system/not-evaluated/oven"), "the alarm is announced")
-    assert "hot/oven/heater/dry" in alarm.text and "cold/water/flow" in alarm.text and "muted" not in alarm.text
+    assert (
+        "hot/oven/heater/dry" in alarm.text
+        and "cold/water/flow" in alarm.text
+        and "muted" not in alarm.text
+    )
     assert not active(lab, "system/setpoint-lost/oven"), "the interlock's alarm covers the heater"
 
     lab.run("cold/water/repair")
     until(lambda: not active(lab, "system/not-evaluated/oven"), "the announcement ends")
-    until(lambda: active(lab, "system/setpoint-lost/oven"), "an alarm says that the heater stays off")
-    assert "70 (lost), device has 0: the interlock cooled wrote the safe value" in plant.cli("get", "hot/oven/heater")
+    until(
+        lambda: active(lab, "system/setpoint-lost/oven"), "an alarm says that the heater stays off"
+    )
+    assert "70 (lost), device has 0: the interlock cooled wrote the safe value" in plant.cli(
+        "get", "hot/oven/heater"
+    )
 
 
 @pytest.mark.parametrize("plant", [3], indirect=True)

@@ -39,7 +39,7 @@ timeout = "5s"
 level = { ask = "VOLT?", write = "VOLT {value}", type = "f64", access = "rw", poll = "50ms" }
 trace = { ask = "CURV?", type = "array(i16)", block = "big", poll = false, x = "times", example = "10,2570,-1" }
 times = { ask = "TIME?", type = "array(f32)", unit = "s", example = "0,0.5,9.91E37" }
-"""
+"""  # noqa: E501
 SPECTRUM, TRACE = "optics/spec/spectrum", "optics/scope/trace"
 
 
@@ -58,23 +58,43 @@ def site(tmp_path_factory):
 def lab(site):
     with labkeeper.connect(site.endpoints, timeout=60) as lab:
         polled = ["optics/spec/wavelengths", "optics/scope/times"]
-        until(lambda: all(reading.is_good for reading in lab.get(polled).values()), "the polled arrays are good")
+        until(
+            lambda: all(reading.is_good for reading in lab.get(polled).values()),
+            "the polled arrays are good",
+        )
         yield lab
 
 
 def test_python_array_is_read_only_on_request_and_its_sample_is_a_summary(lab):
     unread = lab.array(SPECTRUM)
-    assert (unread.value, unread.quality, lab.measure("optics/spec/spectra_read").value) == (None, "bad:not_yet_read", 0)
+    assert (unread.value, unread.quality, lab.measure("optics/spec/spectra_read").value) == (
+        None,
+        "bad:not_yet_read",
+        0,
+    )
     for count in (1, 2):
         measured = lab.measure(SPECTRUM)
-        assert (measured.value.tolist(), measured.value.dtype, measured.quality) == ([count, 20, 30], np.int64, "good")
+        assert (measured.value.tolist(), measured.value.dtype, measured.quality) == (
+            [count, 20, 30],
+            np.int64,
+            "good",
+        )
         latest, summary = lab.array(SPECTRUM), lab.get(SPECTRUM)
         assert (latest.value.tolist(), latest.time) == ([count, 20, 30], measured.time)
         assert summary.value == f"i64[3] crc {zlib.crc32(measured.value.tobytes()):08x}"
-    assert (summary.is_array, summary.x, lab.get("optics/spec/spectra_read").is_array) == (True, "optics/spec/wavelengths", False)
+    assert (summary.is_array, summary.x, lab.get("optics/spec/spectra_read").is_array) == (
+        True,
+        "optics/spec/wavelengths",
+        False,
+    )
     readings = lab.measure(["optics/spec/image", "optics/spec/dark", "optics/spec/spectra_read"])
-    assert np.array_equal(readings["optics/spec/image"].value, np.arange(150_000.0).reshape(300, 500))
-    assert (readings["optics/spec/dark"].value, readings["optics/spec/dark"].quality) == (None, "bad:no_value")
+    assert np.array_equal(
+        readings["optics/spec/image"].value, np.arange(150_000.0).reshape(300, 500)
+    )
+    assert (readings["optics/spec/dark"].value, readings["optics/spec/dark"].quality) == (
+        None,
+        "bad:no_value",
+    )
     assert readings["optics/spec/spectra_read"].value == 2
 
 
@@ -87,10 +107,19 @@ def test_scpi_block_and_list_reach_every_kind_of_client(site, lab):
     trace, times = asyncio.run(measure())
     assert (trace.tolist(), trace.dtype, times.dtype) == ([10, 2570, -1], np.int16, np.float32)
     assert np.array_equal(times, [0, 0.5, np.nan], equal_nan=True)
-    line, data = http(site.nodes["lab-a"].http_port, "GET", f"/api/v1/array?tag={TRACE}")[1].split(b"\n", 1)
-    assert (json.loads(line)["element"], json.loads(line)["shape"], data) == ("i16", [3], trace.astype("<i2").tobytes())
+    line, data = http(site.nodes["lab-a"].http_port, "GET", f"/api/v1/array?tag={TRACE}")[1].split(
+        b"\n", 1
+    )
+    assert (json.loads(line)["element"], json.loads(line)["shape"], data) == (
+        "i16",
+        [3],
+        trace.astype("<i2").tobytes(),
+    )
     assert "i16[3] crc " in site.cli("get", "--fresh", TRACE)
-    for tag, expected in [("optics/scope/level", "is not an array tag"), ("optics/scope/none", "is not a tag")]:
+    for tag, expected in [
+        ("optics/scope/level", "is not an array tag"),
+        ("optics/scope/none", "is not a tag"),
+    ]:
         with pytest.raises(labkeeper.Rejected, match=expected):
             lab.array(tag)
 
@@ -118,7 +147,9 @@ def test_docs_page_runs(site, lab, monkeypatch, tmp_path, capsys):
 
 class Camera(Driver):
     class twin(Twin):
-        """Returns 24 MiB, which is more than the buffers between the owner and a client can hold."""
+        """Returns 24 MiB, which is more than the buffers between the owner and a client can
+        hold.
+        """
 
         pixels = np.random.default_rng(1).integers(0, 1 << 16, 12 << 20, "u2")
 
@@ -135,7 +166,11 @@ def stalled_reader(node, tag):
         reader.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         reader.settimeout(60)
         reader.connect(("127.0.0.1", node.port))
-        reader.sendall(GrpcWebCodec(node.endpoint, "").request("ArrayService/GetArray", encode("ArrayService/GetArray", {"tag": tag})))
+        reader.sendall(
+            GrpcWebCodec(node.endpoint, "").request(
+                "ArrayService/GetArray", encode("ArrayService/GetArray", {"tag": tag})
+            )
+        )
         response = b""
         while len(response) < 4096:
             response += (received := reader.recv(4096))
@@ -155,7 +190,9 @@ timeout = "30s"
 line = {{ identify = {{ ask = "*IDN?", expect = "^ACME," }} }}
 tags.image = {{ ask = "IMAGE?", type = "array(u16)", block = "little", poll = false }}
 """
-        site = stack.enter_context(Site(tmp_path, HEAD + on_free_ports(SCOPE), node_toml=LONG_LEASE))
+        site = stack.enter_context(
+            Site(tmp_path, HEAD + on_free_ports(SCOPE), node_toml=LONG_LEASE)
+        )
         site.apply(site.text + device)
         owner = site.owner("optics")
         other = next(node for node in site.nodes.values() if node is not owner)
@@ -164,22 +201,30 @@ tags.image = {{ ask = "IMAGE?", type = "array(u16)", block = "little", poll = fa
         assert np.array_equal(lab.measure(image).value, camera.twin.pixels)
 
         def relayed_time():
-            response = json.loads(http(other.http_port, "GET", "/api/v1/tags?selector=optics/scope/times")[1])
+            response = json.loads(
+                http(other.http_port, "GET", "/api/v1/tags?selector=optics/scope/times")[1]
+            )
             return int(response["tags"][0]["sample"]["timeUnixNs"])
 
         segments = site.json("cluster", "status")["segments"]
         with contextlib.ExitStack() as readers:
-            # Together, their HTTP/2 stream windows are twice the window of one connection between nodes.
+            # Together, their HTTP/2 stream windows are twice the window of one connection between
+            # nodes.
             for node in [other] * 4 + [owner]:
                 readers.enter_context(stalled_reader(node, image))
             assert np.array_equal(lab.array(image).value, camera.twin.pixels)
             for volts in (1, 2):
                 site.cli("set", level, volts, "--wait", "verified", "--endpoint", other.endpoint)
                 polled = relayed_time()
-                until(lambda polled=polled: relayed_time() > polled, "a later poll is relayed", deadline=20)
-            assert [(each["owner"], each["epoch"]) for each in site.json("cluster", "status")["segments"]] == [
-                (owner.name, segments[0]["epoch"])
-            ]
+                until(
+                    lambda polled=polled: relayed_time() > polled,
+                    "a later poll is relayed",
+                    deadline=20,
+                )
+            assert [
+                (each["owner"], each["epoch"])
+                for each in site.json("cluster", "status")["segments"]
+            ] == [(owner.name, segments[0]["epoch"])]
         stored = sum(file.stat().st_blocks * 512 for file in owner.data.rglob("*"))
         assert stored < camera.twin.pixels.nbytes, "the array was stored"
         site.cli("cluster", "drain", owner.name)

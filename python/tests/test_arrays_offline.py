@@ -48,13 +48,26 @@ class Scope(Driver):
 
 
 def round_trip(value, element=""):
-    return from_parts([pb.FromDriver(array_part=part).array_part for part in to_parts("trace", value, element)], as_lists=False)
+    return from_parts(
+        [pb.FromDriver(array_part=part).array_part for part in to_parts("trace", value, element)],
+        as_lists=False,
+    )
 
 
 def test_annotation_gives_the_element_type():
-    hints = [NDArray[np.uint16], np.ndarray[Any, np.dtype[np.float32]], NDArray[np.bool_], list[list[int]], Sequence[float]]
+    hints = [
+        NDArray[np.uint16],
+        np.ndarray[Any, np.dtype[np.float32]],
+        NDArray[np.bool_],
+        list[list[int]],
+        Sequence[float],
+    ]
     assert [element_of(hint) for hint in hints] == ["u16", "f32", "u8", "i64", "f64"]
-    assert [element_of(hint) for hint in (np.ndarray, NDArray[Any], NDArray[np.floating])] == ["", "", ""]
+    assert [element_of(hint) for hint in (np.ndarray, NDArray[Any], NDArray[np.floating])] == [
+        "",
+        "",
+        "",
+    ]
     assert [element_of(hint) for hint in (float, list, list[str], np.float64, None)] == [None] * 5
 
 
@@ -62,7 +75,17 @@ def test_value_is_converted_only_if_its_numbers_stay_the_same():
     assert round_trip(np.array([1.0, 2.0]), "u16").dtype == np.uint16
     assert round_trip([np.array([1, 2]), (3, 4)]).tolist() == [[1.0, 2.0], [3.0, 4.0]]
     assert round_trip([], "i64").shape == (0,)
-    misfits = [np.array([0.5]), np.array([-1]), np.array([1j]), np.float64(1), np.zeros([1] * 5), [70_000], [[1], [1, 2]], "12", 3]
+    misfits = [
+        np.array([0.5]),
+        np.array([-1]),
+        np.array([1j]),
+        np.float64(1),
+        np.zeros([1] * 5),
+        [70_000],
+        [[1], [1, 2]],
+        "12",
+        3,
+    ]
     for value in misfits:
         with pytest.raises(TypeError, match="trace is declared as an array of u16"):
             round_trip(value, "u16")
@@ -117,9 +140,16 @@ def test_block_is_read_in_pieces_of_any_size_and_a_damaged_one_is_an_expected_er
     rng = random.Random(1)
     for _ in range(300):
         data, digits = bytes(rng.choices(b"\n#019\xff", k=rng.randrange(30))), rng.randint(2, 9)
-        response = rng.choice([b"", b":CURVE "]) + f"#{digits}{len(data):0{digits}}".encode() + data + b"\r\n"
+        response = (
+            rng.choice([b"", b":CURVE "])
+            + f"#{digits}{len(data):0{digits}}".encode()
+            + data
+            + b"\r\n"
+        )
         size = rng.randint(1, 9)
-        link = Scripted(*(response[at : at + size] for at in range(0, len(response), size)), b"next\n")
+        link = Scripted(
+            *(response[at : at + size] for at in range(0, len(response), size)), b"next\n"
+        )
         assert (link.ask_block("CURV?"), link.line()) == (data, "next"), response
         with pytest.raises(OSError):
             Scripted(response[: rng.randrange(len(response))]).ask_block("CURV?")
@@ -138,12 +168,34 @@ def test_block_is_read_in_pieces_of_any_size_and_a_damaged_one_is_an_expected_er
 
 def reading(value, second=0, quality="good"):
     time = datetime(2026, 1, 1, tzinfo=UTC) + timedelta(seconds=second)
-    return labkeeper.Reading("a/b/c", value, "V", quality, time, "", None, "", "", "read", None, "", {}, None, is_array=True, x="a/b/x")
+    return labkeeper.Reading(
+        "a/b/c",
+        value,
+        "V",
+        quality,
+        time,
+        "",
+        None,
+        "",
+        "",
+        "read",
+        None,
+        "",
+        {},
+        None,
+        is_array=True,
+        x="a/b/x",
+    )
 
 
 def test_reading_with_an_array_can_be_printed_and_compared():
     assert str(reading(np.zeros((2, 3), "u2"))) == "a/b/c = uint16[2x3] V"
-    assert reading(np.arange(3)) == reading(np.arange(3)) != reading(np.arange(1, 4)) != reading("i64[3] crc 0")
+    assert (
+        reading(np.arange(3))
+        == reading(np.arange(3))
+        != reading(np.arange(1, 4))
+        != reading("i64[3] crc 0")
+    )
     with pytest.raises(TypeError, match="only a summary"):
         reading("i64[3] crc 0").to_numpy()
 
@@ -154,7 +206,9 @@ def test_recorder_accepts_scalar_readings(tmp_path):
         recorder.add(kelvin)
         recorder.add(dataclasses.replace(kelvin, tag="a/b/mode", value="cold"))
         recorder.add(reading(np.zeros(2)), kelvin=kelvin)
-    assert pq.read_table(tmp_path / "a/b/kelvin", columns=["shape", "values"]).to_pylist() == [{"shape": [], "values": [4.0]}]
+    assert pq.read_table(tmp_path / "a/b/kelvin", columns=["shape", "values"]).to_pylist() == [
+        {"shape": [], "values": [4.0]}
+    ]
     assert pq.read_table(tmp_path / "a/b/mode")["values"].to_pylist() == [["cold"]]
     assert pq.read_table(tmp_path / "a/b/c")["kelvin"].to_pylist() == [4.0]
 
@@ -162,7 +216,9 @@ def test_recorder_accepts_scalar_readings(tmp_path):
 def test_recorder_writes_list_columns_and_refuses_bad_rows_at_once(tmp_path):
     with ArrayRecorder(tmp_path, rows_per_file=2) as recorder:
         for second in (0, 0, 1, 2):
-            recorder.add(reading(np.full((2, 2), second, "u2"), second), kelvin=np.float64(4 + second))
+            recorder.add(
+                reading(np.full((2, 2), second, "u2"), second), kelvin=np.float64(4 + second)
+            )
         assert pq.read_table(tmp_path).num_rows == 2
         with pytest.raises(labkeeper.BadQuality):
             recorder.add(reading(None, 3, "bad:timeout"))
@@ -173,14 +229,17 @@ def test_recorder_writes_list_columns_and_refuses_bad_rows_at_once(tmp_path):
     table = pq.read_table(tmp_path / "a/b/c")
     assert str(table.schema.field("values").type.value_type) == "uint16"
     assert table.select(["values", "shape", "kelvin", "x"]).to_pylist() == [
-        {"values": [second] * 4, "shape": [2, 2], "kelvin": 4.0 + second, "x": "a/b/x"} for second in range(3)
+        {"values": [second] * 4, "shape": [2, 2], "kelvin": 4.0 + second, "x": "a/b/x"}
+        for second in range(3)
     ]
 
 
 @pytest.mark.filterwarnings("error")
 def test_recorder_gives_whole_and_fractional_numbers_one_column_type(tmp_path):
     for second, volts in enumerate([0, 0.5, np.int8(1), np.float32(1.5)]):
-        ArrayRecorder(tmp_path).add(reading(np.zeros(1), second), volts=volts, cold=True, nanoseconds=2**60 + 1)
+        ArrayRecorder(tmp_path).add(
+            reading(np.zeros(1), second), volts=volts, cold=True, nanoseconds=2**60 + 1
+        )
     table = pq.read_table(tmp_path)
     assert table["volts"].to_pylist() == [0, 0.5, 1, 1.5]
     assert table["cold"][0].as_py() is True and table["nanoseconds"][0].as_py() == 2**60 + 1
@@ -188,9 +247,15 @@ def test_recorder_gives_whole_and_fractional_numbers_one_column_type(tmp_path):
 
 @pytest.mark.parametrize(
     ("element", "columns", "changed"),
-    [("f4", {"volts": 1}, "values"), ("u2", {"volts": "off"}, "volts"), ("u2", {"volts": 1, "note": ""}, "note")],
+    [
+        ("f4", {"volts": 1}, "values"),
+        ("u2", {"volts": "off"}, "volts"),
+        ("u2", {"volts": 1, "note": ""}, "note"),
+    ],
 )
-def test_recorder_warns_about_a_file_whose_columns_differ_from_the_first_file(tmp_path, element, columns, changed):
+def test_recorder_warns_about_a_file_whose_columns_differ_from_the_first_file(
+    tmp_path, element, columns, changed
+):
     ArrayRecorder(tmp_path).add(reading(np.zeros(1, "u2"), 0), volts=1)
     with pytest.warns(UserWarning, match=f"differ in these columns: {changed}\\. .*union_by_name"):
         ArrayRecorder(tmp_path).add(reading(np.zeros(1, element), 1), **columns)
@@ -208,7 +273,7 @@ recorder = ArrayRecorder({str(tmp_path)!r})
 add(1)
 pyarrow.parquet.write_table = lambda table, file, **_: (file.write(b"PAR1"), file.flush(), os.kill(os.getpid(), 9))
 add(2)
-"""
+"""  # noqa: E501
     assert subprocess.run([sys.executable, "-c", script]).returncode == -9
     assert len(list((tmp_path / "a/b/c").iterdir())) == 2
     assert pq.read_table(tmp_path)["values"].to_pylist() == [[1, 1, 1]]

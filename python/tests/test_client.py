@@ -25,7 +25,12 @@ WATER, STEP = "cryo/chiller-1/temperature_setpoint", "vacuum/wheel-1/step"
 
 
 def wait_for_update(updates, tag, value):
-    return until(lambda: (update := next(updates)) and tag in update and update[tag].value == value and update, f"{tag} is {value}")
+    return until(
+        lambda: (
+            (update := next(updates)) and tag in update and update[tag].value == value and update
+        ),
+        f"{tag} is {value}",
+    )
 
 
 def set_and_wait(lab, tag, value):
@@ -36,25 +41,56 @@ def set_and_wait(lab, tag, value):
 def test_values_keep_their_types_in_get_and_watch(lab):
     updates = lab.watch("furnace/**", hz=50, idle=True)
     assert list(next(updates)) == list(lab.get("furnace/**"))
-    for tag, value in ((LEVEL, -0.1), (COUNT, 2**64 - 1), (MODE, 1), (NOTE, "SN 7"), ("furnace/psu-1/output_enabled", True)):
+    for tag, value in (
+        (LEVEL, -0.1),
+        (COUNT, 2**64 - 1),
+        (MODE, 1),
+        (NOTE, "SN 7"),
+        ("furnace/psu-1/output_enabled", True),
+    ):
         lab.set(tag, np.array([value])[0], wait="verified", reason="types")
         for reading in (wait_for_update(updates, tag, value)[tag], lab.get(tag)):
-            assert (reading.value, type(reading.value), reading.time.tzinfo, reading.owner) == (value, type(value), UTC, "lab-a")
+            assert (reading.value, type(reading.value), reading.time.tzinfo, reading.owner) == (
+                value,
+                type(value),
+                UTC,
+                "lab-a",
+            )
     reading = lab.get(LEVEL)
-    assert (float(reading), reading.limits, reading.setpoint.reason, str(reading)) == (-0.1, (-1000, 1000), "types", f"{LEVEL} = -0.1 V")
+    assert (float(reading), reading.limits, reading.setpoint.reason, str(reading)) == (
+        -0.1,
+        (-1000, 1000),
+        "types",
+        f"{LEVEL} = -0.1 V",
+    )
     assert (lab.get(MODE).label, bool(lab.get(LEAK))) == ("busy", False)
     readings = lab.get([LEVEL, NOTE, WRITE_ONLY] * 30)
-    for frame in (readings.to_pandas(), readings.to_arrow().to_pandas(), readings.to_polars().to_pandas()):
+    for frame in (
+        readings.to_pandas(),
+        readings.to_arrow().to_pandas(),
+        readings.to_polars().to_pandas(),
+    ):
         rows = frame.set_index("tag")
-        assert (rows.value[LEVEL], rows.unit[LEVEL], rows.text[NOTE], rows.quality[WRITE_ONLY]) == (-0.1, "V", "SN 7", "bad:write_only")
+        assert (rows.value[LEVEL], rows.unit[LEVEL], rows.text[NOTE], rows.quality[WRITE_ONLY]) == (
+            -0.1,
+            "V",
+            "SN 7",
+            "bad:write_only",
+        )
         assert str(frame.time.dt.tz) == "UTC" and pd.isna(rows.time[WRITE_ONLY])
 
 
 def test_data_frame_fast_path_matches_the_general_path(lab):
     updates = lab.watch("cryo/chiller-2/*")
-    update = until(lambda: (update := next(updates))._packed and update, "an update arrives in one message")
-    pd.testing.assert_frame_equal(update.to_pandas(), pickle.loads(pickle.dumps(update)).to_pandas())
-    assert list(update.to_pandas().time.dt.floor("us")) == [reading.time for reading in update.values()]
+    update = until(
+        lambda: (update := next(updates))._packed and update, "an update arrives in one message"
+    )
+    pd.testing.assert_frame_equal(
+        update.to_pandas(), pickle.loads(pickle.dumps(update)).to_pandas()
+    )
+    assert list(update.to_pandas().time.dt.floor("us")) == [
+        reading.time for reading in update.values()
+    ]
 
 
 def test_bad_reading_keeps_its_value_but_does_not_convert_to_a_number(site, lab):
@@ -69,13 +105,21 @@ def test_bad_reading_keeps_its_value_but_does_not_convert_to_a_number(site, lab)
 def test_invalid_calls_raise_clear_errors_and_change_nothing(lab):
     before = lab.get(WATER).setpoint
     for call, error, pattern in (
-        (lambda: lab.get("cryo/chiller-1/nothing"), labkeeper.Rejected, "LAB3001 cryo/chiller-1/nothing"),
+        (
+            lambda: lab.get("cryo/chiller-1/nothing"),
+            labkeeper.Rejected,
+            "LAB3001 cryo/chiller-1/nothing",
+        ),
         (lambda: lab.get([WATER, "cryo/chiller-1/nothing"]), labkeeper.Rejected, "LAB3001"),
         (lambda: next(lab.watch("cryo/chiller-1/nothing")), labkeeper.Rejected, "LAB3001"),
         (lambda: next(lab.watch("**", hz=0.5)), ValueError, "1 to 50"),
         (lambda: lab.set(WATER, 99), labkeeper.Rejected, "LAB3005"),
         (lambda: lab.set(WATER, math.nan), labkeeper.Rejected, "LAB3004"),
-        (lambda: lab.set(WATER, 20, unit="K"), labkeeper.Rejected, "LAB3039 .* is in degC, and the value is in K. Convert"),
+        (
+            lambda: lab.set(WATER, 20, unit="K"),
+            labkeeper.Rejected,
+            "LAB3039 .* is in degC, and the value is in K. Convert",
+        ),
         (lambda: lab.set(COUNT, 20, unit="K"), labkeeper.Rejected, "has no unit"),
         (lambda: lab.set(WATER, 20, if_revision=999), labkeeper.Rejected, "LAB3007"),
         (lambda: lab.set(WATER, [20]), TypeError, "not list"),
@@ -101,7 +145,11 @@ def test_wrong_address_is_reported(site):
 
 def test_grpc_web_rejects_foreign_origins(site):
     node = site.nodes["lab-a"]
-    for origin, is_own in (("http://elsewhere.example", False), ("null", False), (f"http://127.0.0.1:{node.http_port}", True)):
+    for origin, is_own in (
+        ("http://elsewhere.example", False),
+        ("null", False),
+        (f"http://127.0.0.1:{node.http_port}", True),
+    ):
         headers = {"content-type": "application/grpc-web+proto", "origin": origin}
         _, body = http(node.port, "POST", "/labkeeper.v1.TagService/GetTags", bytes(5), headers)
         assert (WATER.encode() in body) == is_own, origin
@@ -119,12 +167,21 @@ def test_units_are_compared_by_meaning_and_quantities_converted(lab):
 
 def test_idempotency_key_deduplicates_commands_and_returns_the_same_rejection(site, lab):
     before = site.steps("wheel-1")
-    first, again = (client.run(STEP, key="sample 12", wait="verified") for client in (lab, labkeeper.connect(site.endpoints)))
-    assert first.id == again.id == lab.command(key="sample 12").id and site.steps("wheel-1") == before + 1
+    first, again = (
+        client.run(STEP, key="sample 12", wait="verified")
+        for client in (lab, labkeeper.connect(site.endpoints))
+    )
+    assert (
+        first.id == again.id == lab.command(key="sample 12").id
+        and site.steps("wheel-1") == before + 1
+    )
     next_revision = lab.set(LEVEL, 1).revision + 1
     assert not lab.set(LEVEL, 5, if_revision=next_revision, key="early", check=False)
     lab.set(LEVEL, 2)
-    assert lab.set(LEVEL, 5, if_revision=next_revision, key="early", check=False).error.code == "LAB3007"
+    assert (
+        lab.set(LEVEL, 5, if_revision=next_revision, key="early", check=False).error.code
+        == "LAB3007"
+    )
 
 
 def test_device_failures_map_to_exceptions(site, lab, monkeypatch):
@@ -133,11 +190,17 @@ def test_device_failures_map_to_exceptions(site, lab, monkeypatch):
     with pytest.raises(labkeeper.VerifyFailed) as raised:
         lab.set(PICKY, 20, wait="verified")
     copy = pickle.loads(pickle.dumps(raised.value))
-    assert (copy.want, copy.got, copy.code, copy.command) == (20, 15, "LAB3012", raised.value.command)
+    assert (copy.want, copy.got, copy.code, copy.command) == (
+        20,
+        15,
+        "LAB3012",
+        raised.value.command,
+    )
     site.fault("rack", "exception:3")
     with pytest.raises(labkeeper.DeviceFailed):
         lab.set(PICKY, 2, wait="written")
-    # The request seems to have taken ten seconds. With `expires=0` alone, a fast node can start the write in the deadline's millisecond.
+    # The request seems to have taken ten seconds. With `expires=0` alone, a fast node can start the
+    # write in the deadline's millisecond.
     monkeypatch.setattr(lab._session.nodes.clock, "now", lambda: time.time() - 10)
     with pytest.raises(labkeeper.Expired):
         lab.set(PICKY, 3, wait="written", expires=0)
@@ -148,7 +211,10 @@ def test_ramp_outlasts_its_wait_and_can_be_paused_and_resumed(lab):
     with pytest.raises(labkeeper.StillGoing) as raised:
         lab.set(LEVEL, 900, ramp_per_s=1, wait="verified", timeout=3)
     until(lambda: lab.get(LEVEL).value > 0, "the ramp has started")
-    assert (lab.ramp(LEVEL).hold().ramp.state, lab.ramp(LEVEL).resume().ramp.state) == ("held", "ramping")
+    assert (lab.ramp(LEVEL).hold().ramp.state, lab.ramp(LEVEL).resume().ramp.state) == (
+        "held",
+        "ramping",
+    )
     with pytest.raises(labkeeper.Rejected, match="LAB3024"):
         raised.value.command.cancel()
     lab.set(LEVEL, 0, wait="verified")
@@ -158,7 +224,10 @@ def test_ramp_outlasts_its_wait_and_can_be_paused_and_resumed(lab):
 
 def test_control_lock_is_renewed_and_released_after_an_error(site, lab):
     bob = labkeeper.connect(site.endpoints, actor="bob")
-    with pytest.raises(ZeroDivisionError), lab.control("cryo/chiller-1", reason="cooldown", hold=6) as control:
+    with (
+        pytest.raises(ZeroDivisionError),
+        lab.control("cryo/chiller-1", reason="cooldown", hold=6) as control,
+    ):
         with lab.control("device/chiller-1", hold=6):
             lab.set(WATER, 10)
         assert bob.set(WATER, 11, check=False).error.code == "LAB3040"
@@ -181,14 +250,21 @@ def test_lost_control_lock_blocks_the_next_write(site, lab, scope):
 
 def test_alarms_are_acknowledged_and_shelved(lab):
     lab.set(LEAK, True)
-    (alarm,) = until(lambda: [alarm for alarm in lab.alarms() if alarm.name == f"{LEAK}/wet"], "it is raised")
-    assert (alarm.state, alarm.priority, alarm.acknowledge("on my way").acknowledged_by) == ("unacknowledged", "high", "ann")
+    (alarm,) = until(
+        lambda: [alarm for alarm in lab.alarms() if alarm.name == f"{LEAK}/wet"], "it is raised"
+    )
+    assert (alarm.state, alarm.priority, alarm.acknowledge("on my way").acknowledged_by) == (
+        "unacknowledged",
+        "high",
+        "ann",
+    )
     assert (alarm.shelve("10min", "mopping").state, alarm.unshelve().active) == ("shelved", True)
     set_and_wait(lab, LEAK, False)
 
 
 def test_slow_watchers_get_the_newest_value_and_no_backlog(site, lab, monkeypatch):
-    monkeypatch.setattr("labkeeper._sync._READ_BYTES", 100)  # A few values then need more than one read.
+    # A few values then need more than one read.
+    monkeypatch.setattr("labkeeper._sync._READ_BYTES", 100)
 
     async def main():
         slow, quick = lab.watch(LEVEL, hz=50), lab.watch(LEVEL, hz=50)
@@ -207,7 +283,9 @@ def test_slow_watchers_get_the_newest_value_and_no_backlog(site, lab, monkeypatc
 def test_empty_watch_stays_alive_and_columns_follow_config_changes(site, lab):
     quiet, updates = lab.watch("furnace/rack/a*", idle=True), lab.watch("furnace/rack/*", idle=True)
     next(updates)
-    assert [(len(update), update.connected) for update in (next(quiet), next(quiet))] == [(0, True)] * 2
+    assert [(len(update), update.connected) for update in (next(quiet), next(quiet))] == [
+        (0, True)
+    ] * 2
     site.apply(site.text + 'again = { register = "input:0", type = "f64" }\n')
     lab.set(LEVEL, 41)
     wait_for_update(quiet, "furnace/rack/again", 41), wait_for_update(updates, LEVEL, 41)
@@ -219,10 +297,15 @@ def test_empty_watch_stays_alive_and_columns_follow_config_changes(site, lab):
 def test_threads_and_forks_share_a_lab(lab):
     def work(tag):
         for _ in range(10):
-            assert lab.get(tag).tag == tag and lab.set(COUNT, 1, reason=tag, check=False).reason == tag
+            assert (
+                lab.get(tag).tag == tag and lab.set(COUNT, 1, reason=tag, check=False).reason == tag
+            )
 
     before = lab.set(COUNT, 0).revision
-    children = [multiprocessing.get_context("fork").Process(target=work, args=(tag,)) for tag in (LEAK, NOTE)]
+    children = [
+        multiprocessing.get_context("fork").Process(target=work, args=(tag,))
+        for tag in (LEAK, NOTE)
+    ]
     for child in children:
         child.start()
     with ThreadPoolExecutor(3) as pool:
@@ -244,7 +327,12 @@ def test_history_and_export_contain_the_measured_values(lab, tmp_path):
     until(lambda: 203 in set(lab.history(LEVEL).to_pandas().value), "it is recorded")
     history = pickle.loads(pickle.dumps(lab.history([LEVEL, NOTE], progress=row_counts.append)))
     files = lab.export(LEVEL, "-1h", tmp_path)
-    for frame in (history.to_pandas(), history.to_polars().to_pandas(), history.to_arrow().to_pandas(), pd.read_parquet(files)):
+    for frame in (
+        history.to_pandas(),
+        history.to_polars().to_pandas(),
+        history.to_arrow().to_pandas(),
+        pd.read_parquet(files),
+    ):
         rows = frame[(frame.tag == LEVEL) & (frame.quality == "good")]
         assert list(rows.value.drop_duplicates())[-3:] == values and str(rows.time.dt.tz) == "UTC"
     assert history.gaps and row_counts[-1] == len(history)
@@ -262,13 +350,26 @@ def test_wide_csv_of_the_cli_agrees_with_the_wide_frame(site, lab, tmp_path):
     start = pd.Timestamp.now("UTC").floor("h") - pd.Timedelta("5h")
     at = [(start + pd.Timedelta(seconds=second)).isoformat() for second in (0, 5, 12, 25, 41, 60)]
     a, b = "furnace/archive/a", "furnace/archive/b"
-    rows = [(b, 1, 1.5, "good"), (b, 2, "", "bad:timeout"), (b, 3, -2, "good"), (a, 2, 7, "good"), (a, 4, 1e-14, "good"), (b, 4, 3, "good")]
+    rows = [
+        (b, 1, 1.5, "good"),
+        (b, 2, "", "bad:timeout"),
+        (b, 3, -2, "good"),
+        (a, 2, 7, "good"),
+        (a, 4, 1e-14, "good"),
+        (b, 4, 3, "good"),
+    ]
     file = tmp_path / "samples.csv"
-    file.write_text("tag,time,value,quality\n" + "".join(f"{tag},{at[time]},{value},{quality}\n" for tag, time, value, quality in rows))
+    file.write_text(
+        "tag,time,value,quality\n"
+        + "".join(f"{tag},{at[time]},{value},{quality}\n" for tag, time, value, quality in rows)
+    )
     site.cli("history", "import", file, "--undeclared")
     query = ("history", b, a, "--from", at[0], "--to", at[-1], "--wide", "--every", "10s")
     file.write_text(site.cli(*query))
-    table, frame = pd.read_csv(file, index_col="time", parse_dates=True), lab.history([a, b], at[0], at[-1]).wide("10s")
+    table, frame = (
+        pd.read_csv(file, index_col="time", parse_dates=True),
+        lab.history([a, b], at[0], at[-1]).wide("10s"),
+    )
     assert list(table.columns) == [b, a] and list(table.index) == list(frame.index)
     assert table.fillna(0).to_dict("list") == frame.fillna(0).to_dict("list")
     assert list(table[b].fillna(0))[:5] == [0, 1.5, 0, -2, -2]
@@ -279,7 +380,9 @@ def test_wide_csv_of_the_cli_agrees_with_the_wide_frame(site, lab, tmp_path):
 
 
 def test_asyncio_has_the_same_api_and_survives_cancellation_and_a_new_loop(site, lab):
-    assert {name for name in dir(labkeeper.Lab) if name[0] != "_"} == {name for name in dir(labkeeper.aio.Lab) if name[0] != "_"}
+    assert {name for name in dir(labkeeper.Lab) if name[0] != "_"} == {
+        name for name in dir(labkeeper.aio.Lab) if name[0] != "_"
+    }
     client = labkeeper.aio.connect(site.endpoints, actor="cid", timeout=60)
 
     async def main():

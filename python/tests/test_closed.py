@@ -20,14 +20,21 @@ def site(tmp_path_factory):
 
 
 def test_missing_or_wrong_token_is_rejected(site):
-    for more, code in (({}, "LAB8001"), ({"ca": site.ca}, "LAB8001"), ({"ca": site.ca, "token": "lk_wrong"}, "LAB8002")):
+    for more, code in (
+        ({}, "LAB8001"),
+        ({"ca": site.ca}, "LAB8001"),
+        ({"ca": site.ca, "token": "lk_wrong"}, "LAB8002"),
+    ):
         with pytest.raises(labkeeper.Rejected, match=code):
             labkeeper.connect(site.endpoints, **more)
 
 
 def test_token_is_not_sent_to_a_node_of_another_site(site, tmp_path, monkeypatch):
     monkeypatch.setenv("LABKEEPER_CREDENTIALS", site.env["LABKEEPER_CREDENTIALS"])
-    with Site(tmp_path, "", nodes=1, closed=True) as other, pytest.raises(labkeeper.Unreachable, match="certificate verify failed"):
+    with (
+        Site(tmp_path, "", nodes=1, closed=True) as other,
+        pytest.raises(labkeeper.Unreachable, match="certificate verify failed"),
+    ):
         labkeeper.connect(other.endpoints, timeout=2)
 
 

@@ -12,7 +12,9 @@ def on_terminal(site, *arguments, timeout="30s"):
     """Returns the exit status and the output of a command whose three streams are a terminal."""
     ours, theirs = pty.openpty()
     command = [site.program, "--timeout", timeout, *arguments]
-    with subprocess.Popen(command, env=site.env, stdin=theirs, stdout=theirs, stderr=theirs) as process:
+    with subprocess.Popen(
+        command, env=site.env, stdin=theirs, stdout=theirs, stderr=theirs
+    ) as process:
         os.close(theirs)
         output = b""
         try:
@@ -56,7 +58,11 @@ def test_short_forms(site, lab):
 
 
 def test_errors_name_the_nearest_tag_and_the_wrong_port(site, lab):
-    for arguments in (("get", "furnace/rack/levl"), ("set", "rack/level", "1"), ("why", "furnace/rock/level")):
+    for arguments in (
+        ("get", "furnace/rack/levl"),
+        ("set", "rack/level", "1"),
+        ("why", "furnace/rock/level"),
+    ):
         status, output = on_terminal(site, *arguments)
         assert (status, f"did you mean {LEVEL}?" in output) == (1, True), output
     node = next(iter(site.nodes.values()))

@@ -15,22 +15,43 @@ from labkeeper._wire import pb
 
 TAG, NOW = "cryo/chiller/target", 1_800_000_000
 FROZEN, DOWN = TransportError(TimeoutError()), TransportError("refused", sent=False)
-NO_LEADER, REVOKED = Refusal(14, "there is no leader", "LAB4001"), Refusal(16, "the token is revoked", "LAB8003")
+NO_LEADER, REVOKED = (
+    Refusal(14, "there is no leader", "LAB4001"),
+    Refusal(16, "the token is revoked", "LAB8003"),
+)
 
 
 def command_status(state, code="", message=""):
     error = {"code": code, "message": message, "remedy": "Fix it."} if code else None
     return pb.GetCommandResponse(
-        command={"id": "x", "tag": TAG, "value": {"number": 20}, "state": f"COMMAND_STATE_{state}", "error": error}
+        command={
+            "id": "x",
+            "tag": TAG,
+            "value": {"number": 20},
+            "state": f"COMMAND_STATE_{state}",
+            "error": error,
+        }
     )
 
 
 class FakeSite:
-    """Nodes a, b and c. Every request except a status query gets the script's next response. The last response repeats forever."""
+    """Nodes a, b and c. Every request except a status query gets the script's next response. The
+    last response repeats forever.
+    """
 
     def __init__(self, *script, slow_by=0):
-        self.script, self.slow_by, self.time, self.sent, self.statuses = list(script), slow_by, 0.0, [], {}
-        self.session = Session(Nodes(["a"], Clock(lambda: NOW + self.time - self.slow_by, lambda: self.time)), "ann", 10)
+        self.script, self.slow_by, self.time, self.sent, self.statuses = (
+            list(script),
+            slow_by,
+            0.0,
+            [],
+            {},
+        )
+        self.session = Session(
+            Nodes(["a"], Clock(lambda: NOW + self.time - self.slow_by, lambda: self.time)),
+            "ann",
+            10,
+        )
 
     def respond(self, step):
         self.time += 0.001
@@ -38,7 +59,12 @@ class FakeSite:
             self.time += step.seconds
             return None
         if not isinstance(step, ReadStream) and step.method.endswith("GetClusterStatus"):
-            status = {"initialised": True, "site_id": "ours", "leader": "a", "nodes": [{"grpc": name} for name in "abc"]}
+            status = {
+                "initialised": True,
+                "site_id": "ours",
+                "leader": "a",
+                "nodes": [{"grpc": name} for name in "abc"],
+            }
             response = pb.GetClusterStatusResponse(**status | self.statuses.get(step.endpoint, {}))
         else:
             self.sent.append(step)
@@ -57,7 +83,12 @@ class FakeSite:
         """Runs a plan until it emits an item or returns, and returns that value."""
         response = None
         try:
-            while not isinstance(step := plan.throw(response) if isinstance(response, BaseException) else plan.send(response), Emit):
+            while not isinstance(
+                step := plan.throw(response)
+                if isinstance(response, BaseException)
+                else plan.send(response),
+                Emit,
+            ):
                 response = self.respond(step)
         except StopIteration as end:
             return end.value
@@ -68,7 +99,11 @@ class FakeSite:
 
     def time_left(self):
         """Returns the time until the latest command's deadline, in site time."""
-        return pb.SetSetpointRequest.FromString(self.sent[-1].request).deadline_unix_ms / 1e3 - NOW - self.time
+        return (
+            pb.SetSetpointRequest.FromString(self.sent[-1].request).deadline_unix_ms / 1e3
+            - NOW
+            - self.time
+        )
 
 
 def test_command_is_retried_with_identical_bytes_at_discovered_nodes():
@@ -81,7 +116,9 @@ def test_command_is_retried_with_identical_bytes_at_discovered_nodes():
     assert fake_site.sent[-1].endpoint == "c", "the client stays with the responding node"
 
 
-@pytest.mark.parametrize(("timeout", "least", "most"), [("200ms", 150, 200), (0, 1, 1), ("1m", 500, 500)])
+@pytest.mark.parametrize(
+    ("timeout", "least", "most"), [("200ms", 150, 200), (0, 1, 1), ("1m", 500, 500)]
+)
 def test_node_waits_no_longer_than_the_timeout(timeout, least, most):
     fake_site = FakeSite(command_status("VERIFIED"))
     fake_site.set(wait="verified", timeout=timeout)
@@ -91,13 +128,18 @@ def test_node_waits_no_longer_than_the_timeout(timeout, least, most):
 def test_key_that_is_repeated_within_one_millisecond_is_marked_as_a_replay():
     def first_command(_):
         response = command_status("COMMITTED")
-        response.command.deadline_unix_ms = pb.SetSetpointRequest.FromString(fake_site.sent[0].request).deadline_unix_ms
+        response.command.deadline_unix_ms = pb.SetSetpointRequest.FromString(
+            fake_site.sent[0].request
+        ).deadline_unix_ms
         return response
 
     fake_site = FakeSite(first_command)
     fake_site.session.nodes.clock.now = lambda: NOW
     assert [fake_site.set(key="point").replayed for _ in range(3)] == [False, True, True]
-    assert all(pb.SetSetpointRequest.FromString(step.request).deadline_unix_ms <= (NOW + 10) * 1000 for step in fake_site.sent)
+    assert all(
+        pb.SetSetpointRequest.FromString(step.request).deadline_unix_ms <= (NOW + 10) * 1000
+        for step in fake_site.sent
+    )
 
 
 def test_errors_claim_that_nothing_was_written_only_if_that_is_certain():
@@ -105,15 +147,30 @@ def test_errors_claim_that_nothing_was_written_only_if_that_is_certain():
     for seed in range(300):
         rng, returned = random.Random(seed), []
         responses = rng.sample(
-            [FROZEN, DOWN, NO_LEADER, REVOKED, command_status("COMMITTED"), command_status("WRITTEN")], rng.randint(1, 4)
+            [
+                FROZEN,
+                DOWN,
+                NO_LEADER,
+                REVOKED,
+                command_status("COMMITTED"),
+                command_status("WRITTEN"),
+            ],
+            rng.randint(1, 4),
         )
         fake_site = FakeSite(
-            lambda _, returned=returned, rng=rng, responses=responses: returned.append(rng.choice(responses)) or returned[-1]
+            lambda _, returned=returned, rng=rng, responses=responses: (
+                returned.append(rng.choice(responses)) or returned[-1]
+            )
         )
         error = fake_site.set(wait="written", check=False).error
-        may_be_written = any(response is not DOWN and response is not REVOKED for response in returned)
+        may_be_written = any(
+            response is not DOWN and response is not REVOKED for response in returned
+        )
         assert isinstance(error, labkeeper.Unreachable | labkeeper.Rejected) != may_be_written, seed
-        assert len({step.request for step in fake_site.sent if step.method.endswith("SetSetpoint")}) == 1, seed
+        assert (
+            len({step.request for step in fake_site.sent if step.method.endswith("SetSetpoint")})
+            == 1
+        ), seed
         assert fake_site.time < 17 + 2, seed
         seen.add(type(error).__name__)
     assert seen == {"NoneType", "Unreachable", "Rejected", "InDoubt", "StillGoing"}
@@ -135,7 +192,12 @@ def test_failed_command_raises_the_matching_error_and_is_not_retried(state, code
     fake_site = FakeSite(command_status(state, code))
     with pytest.raises(error) as raised:
         fake_site.set(wait="verified")
-    assert (raised.value.code, raised.value.remedy, raised.value.command.id, len(fake_site.sent)) == (code, "Fix it.", "x", 1)
+    assert (
+        raised.value.code,
+        raised.value.remedy,
+        raised.value.command.id,
+        len(fake_site.sent),
+    ) == (code, "Fix it.", "x", 1)
 
 
 @pytest.mark.parametrize("slow_by", [300, -300])
@@ -162,17 +224,23 @@ def test_any_response_reveals_a_correction_of_the_site_time(monkeypatch):
 def test_nothing_is_sent_to_a_foreign_or_uninitialized_node():
     fake_site = FakeSite(DOWN)
     fake_site.statuses = {"b": {"site_id": "theirs"}, "c": {"initialised": False}}
-    with pytest.raises(labkeeper.Unreachable, match=r"b: it belongs to another site.*c: it belongs to no site"):
+    with pytest.raises(
+        labkeeper.Unreachable, match=r"b: it belongs to another site.*c: it belongs to no site"
+    ):
         fake_site.set()
     assert {step.endpoint for step in fake_site.sent} == {"a"}
 
 
 def test_attempt_timeout_grows_for_a_slow_site():
-    assert FakeSite(lambda step: command_status("COMMITTED") if step.timeout > 1.5 else FROZEN).set()
+    assert FakeSite(
+        lambda step: command_status("COMMITTED") if step.timeout > 1.5 else FROZEN
+    ).set()
 
 
 def test_wait_switches_away_from_a_node_without_a_quorum():
-    fake_site = FakeSite(lambda step: command_status("COMMITTED" if step.endpoint == "a" else "VERIFIED"))
+    fake_site = FakeSite(
+        lambda step: command_status("COMMITTED" if step.endpoint == "a" else "VERIFIED")
+    )
     fake_site.statuses = {"a": {"leader": ""}}
     assert fake_site.set(wait="verified").state == "verified"
 
@@ -194,7 +262,14 @@ def test_rejected_status_query_does_not_mark_the_command_as_rejected(first, then
     fake_site = FakeSite(first)
     known = fake_site.set(check=False)
     fake_site.script = [then]
-    assert type(fake_site.run(_commands.wait_on(fake_site.session, known, "verified", 1, check=False)).error) is error
+    assert (
+        type(
+            fake_site.run(
+                _commands.wait_on(fake_site.session, known, "verified", 1, check=False)
+            ).error
+        )
+        is error
+    )
 
 
 def test_each_write_without_control_has_its_own_error():
@@ -204,7 +279,9 @@ def test_each_write_without_control_has_its_own_error():
     lock.lost.by = "bob"
     fake_site.session.locks.append(lock)
     errors = [fake_site.set(key=key, check=False).error for key in "ab"]
-    assert [(error.command.id, error.by) for error in errors] == [(make_id(key), "bob") for key in "ab"]
+    assert [(error.command.id, error.by) for error in errors] == [
+        (make_id(key), "bob") for key in "ab"
+    ]
 
 
 def test_keyboard_interrupt_names_the_pending_command():
@@ -225,18 +302,30 @@ def test_a_key_has_the_same_id_in_every_version():
 
 def history_response(times, values, qualities, **more):
     time_ms, value = struct.pack(f"<{len(times)}q", *times), struct.pack(f"<{len(times)}d", *values)
-    return pb.QueryHistoryResponse(tags=[{"tag": TAG, "time_ms": time_ms, "value": value, "quality": bytes(qualities), **more}])
+    return pb.QueryHistoryResponse(
+        tags=[{"tag": TAG, "time_ms": time_ms, "value": value, "quality": bytes(qualities), **more}]
+    )
 
 
 def test_interrupted_history_query_is_retried_and_keeps_its_gaps():
     gaps = [{"from_unix_ms": start, "to_unix_ms": start + 5, "reason": 1} for start in (15, 25, 35)]
-    first, second = history_response([10, 20], [1, 2], [1, 6], gaps=gaps, unit="K"), history_response([30], [3], [2], unit="mK")
+    first, second = (
+        history_response([10, 20], [1, 2], [1, 6], gaps=gaps, unit="K"),
+        history_response([30], [3], [2], unit="mK"),
+    )
     fake_site = FakeSite(*[[first]] * 200, FROZEN, [first], [second], [])
     history = fake_site.run(_history.history(fake_site.session, TAG))
     frame = history.to_pandas()
     assert list(frame.time.astype("int64")) == [10, 15, 20, 25, 30, 35]
     assert list(frame.value.fillna(-1)) == [1, -1, -1, -1, 3, -1]
-    assert list(frame.quality) == ["good", "bad:gap", "bad:timeout", "bad:gap", "uncertain:stale", "bad:gap"]
+    assert list(frame.quality) == [
+        "good",
+        "bad:gap",
+        "bad:timeout",
+        "bad:gap",
+        "uncertain:stale",
+        "bad:gap",
+    ]
     assert (frame.unit[0], frame.unit[4], history.gaps[0].reason) == ("K", "mK", "no_owner")
 
 
@@ -247,24 +336,42 @@ def test_export_leaves_complete_files_or_none(tmp_path):
         fake_site.run(_history.export(fake_site.session, TAG, "-1h", tmp_path))
     assert not list(tmp_path.iterdir())
     fake_site = FakeSite([chunk], FROZEN, [chunk, chunk], [])
-    assert fake_site.run(_history.export(fake_site.session, TAG, "-1h", tmp_path)) == list(tmp_path.iterdir())
+    assert fake_site.run(_history.export(fake_site.session, TAG, "-1h", tmp_path)) == list(
+        tmp_path.iterdir()
+    )
     assert (tmp_path / "day.parquet").read_bytes() == b"halfhalf"
 
 
 def test_export_from_an_incomplete_copy_warns(tmp_path):
-    fake_site = FakeSite([pb.ExportHistoryResponse(file="day.parquet", data=b"half", warning="samples may be missing")], [])
+    fake_site = FakeSite(
+        [
+            pb.ExportHistoryResponse(
+                file="day.parquet", data=b"half", warning="samples may be missing"
+            )
+        ],
+        [],
+    )
     with pytest.warns(UserWarning, match="may be missing"):
         assert fake_site.run(_history.export(fake_site.session, TAG, "-1h", tmp_path))
 
 
 def test_watch_reports_a_disconnect_once_and_then_the_removed_tags():
     def snapshot(*tags):
-        return [pb.WatchTagsResponse(readings=[{"tag": tag, "sample": {"value": {"integer": 4}, "quality": 1}} for tag in tags])]
+        return [
+            pb.WatchTagsResponse(
+                readings=[
+                    {"tag": tag, "sample": {"value": {"integer": 4}, "quality": 1}} for tag in tags
+                ]
+            )
+        ]
 
     fake_site = FakeSite(snapshot("s/d/a", "s/d/b"), *[FROZEN] * 30, snapshot("s/d/b"), REVOKED)
     watch = _tags.watch(fake_site.session, "**")
     first, lost, back = (fake_site.run(watch) for _ in range(3))
-    assert [(update.connected, update["s/d/b"].quality) for update in (first, lost)] == [(True, "good"), (False, "bad:disconnected")]
+    assert [(update.connected, update["s/d/b"].quality) for update in (first, lost)] == [
+        (True, "good"),
+        (False, "bad:disconnected"),
+    ]
     assert (lost["s/d/b"].value, list(back), back.removed) == (4, ["s/d/b"], ("s/d/a",))
     with pytest.raises(labkeeper.Rejected, match="LAB8003"):
         fake_site.run(watch)

@@ -1,4 +1,6 @@
-"""`labkeeper dev`, judged at the instruments: reloads, errors, a second command, the stop, a restart, and the move to a site."""
+"""`labkeeper dev`, judged at the instruments: reloads, errors, a second command, the stop, a
+restart, and the move to a site.
+"""
 
 import contextlib
 import json
@@ -101,7 +103,7 @@ def install(number, handler, install=signal.signal):
     return install(number, drop if getattr(handler, "__name__", "") == "_interrupt_once" else handler)
 
 signal.signal = install
-"""
+"""  # noqa: E501
 
 
 class Instrument(Twin):
@@ -122,11 +124,20 @@ class Terminal:
 
     def __init__(self, folder):
         self.folder, self._log, self._seen = folder, folder.parent / "output", 0
-        self.env = os.environ | {"LABKEEPER_PYTHON": sys.executable, "PYTHONPATH": str(folder.parent / "libraries")}
+        self.env = os.environ | {
+            "LABKEEPER_PYTHON": sys.executable,
+            "PYTHONPATH": str(folder.parent / "libraries"),
+        }
         (folder.parent / "libraries").mkdir()
 
     def run(self, *arguments, status=0):
-        result = subprocess.run([PROGRAM, *map(str, arguments)], cwd=self.folder, env=self.env, capture_output=True, text=True)
+        result = subprocess.run(
+            [PROGRAM, *map(str, arguments)],
+            cwd=self.folder,
+            env=self.env,
+            capture_output=True,
+            text=True,
+        )
         assert result.returncode == status, result.stdout + result.stderr
         return result.stdout + result.stderr
 
@@ -134,7 +145,13 @@ class Terminal:
     def dev(self, *arguments):
         self._seen = 0
         with self._log.open("w") as log:
-            options = {"cwd": self.folder, "env": self.env, "stdout": log, "stderr": log, "process_group": 0}
+            options = {
+                "cwd": self.folder,
+                "env": self.env,
+                "stdout": log,
+                "stderr": log,
+                "process_group": 0,
+            }
             with running(PROGRAM, "dev", *arguments, **options) as self.process:
                 try:
                     yield self.process
@@ -159,8 +176,16 @@ class Terminal:
 
 
 def edit_limit_in_browser(port, version, maximum):
-    edit = {"path": ["devices", "oven", "tags", "power", "limits"], "json": json.dumps({"min": 0, "max": maximum})}
-    _, body = http(port, "POST", "/api/v1/site/edit", json.dumps({"baseVersion": version, "edits": [edit], "actor": "ann"}))
+    edit = {
+        "path": ["devices", "oven", "tags", "power", "limits"],
+        "json": json.dumps({"min": 0, "max": maximum}),
+    }
+    _, body = http(
+        port,
+        "POST",
+        "/api/v1/site/edit",
+        json.dumps({"baseVersion": version, "edits": [edit], "actor": "ann"}),
+    )
     assert int(json.loads(body).get("version", 0)) == version + 1, body
 
 
@@ -175,29 +200,60 @@ def terminal(tmp_path, monkeypatch):
 
 @pytest.mark.timeout(400)
 def test_a_day_at_the_bench(terminal):
-    (terminal.folder / "lamp.py").write_text(OVEN.replace("from scaling import FACTOR", "FACTOR = 7").replace(", safe=0", ""))
-    with serving(Instrument) as oven, serving(Instrument) as lamp, socket.create_server(("127.0.0.1", taken := free_port())):
+    (terminal.folder / "lamp.py").write_text(
+        OVEN.replace("from scaling import FACTOR", "FACTOR = 7").replace(", safe=0", "")
+    )
+    with (
+        serving(Instrument) as oven,
+        serving(Instrument) as lamp,
+        socket.create_server(("127.0.0.1", taken := free_port())),
+    ):
         lamp_link = f"TCPIP::{lamp.address.replace(':', '::')}::SOCKET?backend=@py"
-        with terminal.dev("oven.py", "--link", f"tcp://{oven.address}", "--timeout", "20s", "soak.py", "--port", taken) as dev:
-            terminal.expect(r"is in use.*live plot: http://127.0.0.1:\d+/trends\?of=bench/oven/reading,bench/oven/power&.*Ctrl-C")
+        with terminal.dev(
+            "oven.py",
+            "--link",
+            f"tcp://{oven.address}",
+            "--timeout",
+            "20s",
+            "soak.py",
+            "--port",
+            taken,
+        ) as dev:
+            terminal.expect(
+                r"is in use.*live plot: "
+                r"http://127.0.0.1:\d+/trends\?of=bench/oven/reading,bench/oven/power&.*Ctrl-C"
+            )
             lab = labkeeper.connect(timeout=60)
             assert good(lab, "bench/oven/reading") == 1
-            assert "another `labkeeper dev` runs" in terminal.run("dev", "lamp.py", "--link", lamp_link, "--timeout", "20s")
+            assert "another `labkeeper dev` runs" in terminal.run(
+                "dev", "lamp.py", "--link", lamp_link, "--timeout", "20s"
+            )
             assert good(lab, "bench/lamp/reading") == 7
             assert "bench/lamp/reading" in terminal.run("get")
             lab.set("bench/lamp/power", 3, wait="verified")
 
             terminal.save("oven.py", OVEN + "    def (:\n")
-            terminal.expect(f'previous version keeps running:\n  File "{terminal.folder}/oven.py", line 16\n.*SyntaxError')
+            terminal.expect(
+                f'previous version keeps running:\n  File "{terminal.folder}/oven.py", line 16\n'
+                ".*SyntaxError"
+            )
             terminal.save("oven.py", OVEN.replace("(0, 80)", "(80, 0)"))
             terminal.expect("previous version keeps running:.*limits")
-            edited = "import vendor\n" + OVEN.replace("80", "50").replace("def reading", "def value")
+            edited = "import vendor\n" + OVEN.replace("80", "50").replace(
+                "def reading", "def value"
+            )
             terminal.save("oven.py", edited)
             terminal.expect("No module named 'vendor'.*pip install")
             assert lab.measure("bench/oven/reading") == 1 and oven.twin.commands == ["OPEN"]
             (terminal.folder.parent / "libraries/vendor.py").touch()
-            terminal.expect(r'reading is removed; if you have renamed it, was=\["bench/oven/reading"\]')
-            assert good(lab, "bench/oven/value") == 1 and oven.twin.commands == ["OPEN", "CLOSE", "OPEN"]
+            terminal.expect(
+                r'reading is removed; if you have renamed it, was=\["bench/oven/reading"\]'
+            )
+            assert good(lab, "bench/oven/value") == 1 and oven.twin.commands == [
+                "OPEN",
+                "CLOSE",
+                "OPEN",
+            ]
             assert lab.read("bench/oven/power").limits == (0, 50)
 
             good(lab, "bench/soak/state")
@@ -215,18 +271,29 @@ def test_a_day_at_the_bench(terminal):
         terminal.run("dev", "--remove", "lamp")
         terminal.save("scaling.py", "FACTOR = 1 / 0")
         with terminal.dev("oven.py", "--port", free_port()) as dev:
-            terminal.expect("previous version keeps running:.*scaling.py.*ZeroDivisionError.*Ctrl-C")
+            terminal.expect(
+                "previous version keeps running:.*scaling.py.*ZeroDivisionError.*Ctrl-C"
+            )
             lab = labkeeper.connect(timeout=60)
             assert good(lab, "bench/oven/value") == 1
             assert ",7,,,,good" in terminal.run("history", "bench/lamp/reading", "--csv")
-            edit_limit_in_browser(find_port() + 80, json.loads(terminal.run("site", "show", "--json"))["version"], 60)
+            edit_limit_in_browser(
+                find_port() + 80, json.loads(terminal.run("site", "show", "--json"))["version"], 60
+            )
             terminal.save("scaling.py", "FACTOR = 2")
             good(lab, "bench/oven/value", lambda value: value == 2)
             assert lab.read("bench/oven/power").limits == (0, 60)
             terminal.save("oven.py", edited.replace('self.link.ask("OPEN")', "typo"))
-            terminal.expect(f'a driver has failed: NameError.*File "{terminal.folder}/oven.py", line 6, in open')
-            assert "name your site with --endpoint" in terminal.run("driver", "deploy", "oven.py", status=2)
-            terminal.save("oven.py", edited.replace('self.link.ask(f"POWER {value}")', 'raise ValueError("jammed")'))
+            terminal.expect(
+                f'a driver has failed: NameError.*File "{terminal.folder}/oven.py", line 6, in open'
+            )
+            assert "name your site with --endpoint" in terminal.run(
+                "driver", "deploy", "oven.py", status=2
+            )
+            terminal.save(
+                "oven.py",
+                edited.replace('self.link.ask(f"POWER {value}")', 'raise ValueError("jammed")'),
+            )
             terminal.expect("bench/oven/value = 2")
             dev.send_signal(signal.SIGHUP)
             terminal.expect("stopping")
@@ -252,7 +319,11 @@ def test_stop_makes_outputs_safe_despite_a_timer_a_long_setter_and_a_long_action
                     lab.run("bench/rack/scan", wait="committed")
                     until(lambda: rack.twin.values["SCAN"], "the action runs")
                 dev.send_signal(signal.SIGINT)
-                assert (dev.wait(), rack.twin.values["POWER"], rack.twin.values["FIELD"]) == (0, 0, 0)
+                assert (dev.wait(), rack.twin.values["POWER"], rack.twin.values["FIELD"]) == (
+                    0,
+                    0,
+                    0,
+                )
             (terminal.folder.parent / "libraries/sitecustomize.py").write_text(DROP_CTRL_C)
 
 
@@ -265,7 +336,16 @@ def test_stop_excludes_a_sweep_that_goes_on_and_reports_a_failed_cleanup(termina
 
     terminal.save("soak.py", SOAK.replace('power", 5', 'power", 500'))
     with serving(Instrument) as oven:
-        with terminal.dev("oven.py", "--link", f"tcp://{oven.address}", "--timeout", "20s", "soak.py", "--port", free_port()) as dev:
+        with terminal.dev(
+            "oven.py",
+            "--link",
+            f"tcp://{oven.address}",
+            "--timeout",
+            "20s",
+            "soak.py",
+            "--port",
+            free_port(),
+        ) as dev:
             terminal.expect("Ctrl-C")
             lab = labkeeper.connect(timeout=60)
             good(lab, "bench/soak/state")
@@ -293,19 +373,26 @@ def test_stop_excludes_a_sweep_that_goes_on_and_reports_a_failed_cleanup(termina
 @pytest.mark.timeout(300)
 def test_file_moves_to_a_new_site_and_a_narrowed_limit_follows(terminal, tmp_path):
     terminal.env["LABKEEPER_DRIVERS"] = str(tmp_path / "drivers")
-    with serving(Instrument) as oven, Site(tmp_path / "site", "", nodes=1, node_toml=LONG_LEASE, env=terminal.env) as site:
+    with (
+        serving(Instrument) as oven,
+        Site(tmp_path / "site", "", nodes=1, node_toml=LONG_LEASE, env=terminal.env) as site,
+    ):
         link, folder = f"tcp://{oven.address}", Folder(terminal.folder)
         deploy = ["driver", "deploy", "oven.py", "--endpoint", site.endpoints, "--timeout", "30s"]
         create_state_dir(folder.root)
         folder.save({"oven": Device("oven.py", link, timeout="20s")})
         folder.publish_port(1)
-        assert "`labkeeper dev` controls this instrument" in terminal.run(*deploy, "--link", link, status=2)
+        assert "`labkeeper dev` controls this instrument" in terminal.run(
+            *deploy, "--link", link, status=2
+        )
         (folder.path / "port").unlink()
         assert "will not start oven again" in terminal.run(*deploy, "--link", link)
         assert folder.devices() == {} and 'timeout = "20s"' in site.cli("site", "show")
         lab = labkeeper.connect(site.endpoints, timeout=60)
         assert good(lab, "bench/oven/reading") == 1
-        terminal.save("oven.py", OVEN.replace("(0, 80)", "(-5, 50)").replace("def reading", "def value"))
+        terminal.save(
+            "oven.py", OVEN.replace("(0, 80)", "(-5, 50)").replace("def reading", "def value")
+        )
         assert "power.limits changes from" in terminal.run(*deploy)
         good(lab, "bench/oven/value")
         assert {tag: reading.limits for tag, reading in lab.read_all("**").items()} == {
@@ -335,10 +422,22 @@ def test_mistakes_in_the_command_line_are_named(terminal):
 
 
 def test_options_belong_to_the_file_before_them():
-    options = [["--link", "own"], ["--link=own"], ["--set", "file=x.py"], ["--leave-outputs"], ["--remove", "oven"]]
+    options = [
+        ["--link", "own"],
+        ["--link=own"],
+        ["--set", "file=x.py"],
+        ["--leave-outputs"],
+        ["--remove", "oven"],
+    ]
     for seed in range(100):
         rng = random.Random(seed)
-        groups = [[f"{name}.py", *(word for option in rng.sample(options, rng.randrange(4)) for word in option)] for name in "abc"]
+        groups = [
+            [
+                f"{name}.py",
+                *(word for option in rng.sample(options, rng.randrange(4)) for word in option),
+            ]
+            for name in "abc"
+        ]
         groups[0][:0] = rng.choice(options)
         assert split_by_file([word for group in groups for word in group]) == groups, seed
 
@@ -358,18 +457,36 @@ def test_file_that_is_missing_or_half_written_for_a_moment_is_loaded_once(termin
 
 def test_single_file_becomes_a_project_with_its_imports_and_data(terminal):
     (terminal.folder / "tables").mkdir()
-    files = {"tables/__init__.py": "import h11", "tables/k.bin": "", "scaling.py": "import tables, os", "gain[1].csv": ""}
+    files = {
+        "tables/__init__.py": "import h11",
+        "tables/k.bin": "",
+        "scaling.py": "import tables, os",
+        "gain[1].csv": "",
+    }
     for name, text in files.items():
         (terminal.folder / name).write_text(text)
     (file := terminal.folder / "oven.py").write_text(f"{OVEN}GAIN = 'gain[1].csv'\n")
     assert "gain[1].csv is not copied" in open_code(file).unlisted_data()
     project = Code(open_code(file).write_project())
     assert [line.partition("==")[0] for line in project.dependencies] == ["h11"]
-    assert project.files() == ["oven.py", "pyproject.toml", "requirements.txt", "scaling.py", "tables/__init__.py", "tables/k.bin"]
-    file.write_text(f'# /// script\n# dependencies = ["vendor"]\n#\n# tool.labkeeper.data = ["*.csv"]\n# ///\n{OVEN}', newline="\r\n")
+    assert project.files() == [
+        "oven.py",
+        "pyproject.toml",
+        "requirements.txt",
+        "scaling.py",
+        "tables/__init__.py",
+        "tables/k.bin",
+    ]
+    file.write_text(
+        '# /// script\n# dependencies = ["vendor"]\n#\n# tool.labkeeper.data = ["*.csv"]\n# ///\n'
+        f"{OVEN}",
+        newline="\r\n",
+    )
     project = Code(open_code(file).write_project())
     assert project.dependencies == ["vendor"] and "gain[1].csv" in project.files()
-    assert tomllib.loads((project.folder / "pyproject.toml").read_text())["project"]["name"] == "oven"
+    assert (
+        tomllib.loads((project.folder / "pyproject.toml").read_text())["project"]["name"] == "oven"
+    )
     file.write_text('# /// script \n# dependencies = ["vendor"] \n# /// \n')
     assert open_code(file).dependencies == ["vendor"]
     file.write_text("# /// script\n# dependencies = [\n# ///\n")

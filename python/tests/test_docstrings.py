@@ -1,4 +1,5 @@
-"""Every public call documents its parameters and has an example. The examples run against real nodes, and must print what they show.
+"""Every public call documents its parameters and has an example. The examples run against real
+nodes, and must print what they show.
 
 docs/reference/python says which names the examples assume. The fixtures of this file provide them.
 """
@@ -37,7 +38,8 @@ from labkeeper.qt.feed import _feeds
 
 OVEN = ROOT / "python/examples/oven"
 MAGNET = "cryo/magnet-1/current_setpoint"
-# Users get the objects of these classes from calls, and do not construct them. The same holds for exceptions and dataclasses.
+# Users get the objects of these classes from calls, and do not construct them. The same holds for
+# exceptions and dataclasses.
 RETURNED = {
     "Action",
     "Batch",
@@ -54,20 +56,28 @@ RETURNED = {
     "Update",
 }
 RETURNED |= {"Recording", "RunData"}
-# One latching alarm for each method of `Alarm`, because each example changes the state of its alarm.
+# One latching alarm for each method of `Alarm`, because each example changes the state of its
+# alarm.
 ALARMS = ["acknowledge", "comment", "reset", "shelve", "unshelve"]
 DRIPS = "[classes.latching]\nlatching = true\n" + "".join(
-    f'\n[devices.rack.tags.{name}]\nregister = "coil:{coil}"\ntype = "bool"\naccess = "rw"\n'
-    'alarms = [{ name = "drip", type = "equals", value = true, priority = "low", class = "latching" }]'
+    (
+        f'\n[devices.rack.tags.{name}]\nregister = "coil:{coil}"\ntype = "bool"\naccess = "rw"\n'
+        'alarms = [{ name = "drip", type = "equals", value = true, priority = "low", class = '
+        '"latching" }]'
+    )
     for coil, name in enumerate(ALARMS, 1)
 )
 
 
 def methods(cls: type) -> Iterator[tuple[str, Any]]:
-    """Yields the public methods, except those that only a library or the runtime calls, through a documented base class."""
+    """Yields the public methods, except those that only a library or the runtime calls, through a
+    documented base class.
+    """
     for name in dir(cls):
         owners = [base for base in cls.__mro__ if name in vars(base)]
-        if (name.startswith("_") and (cls.__name__, name) != ("Lab", "__getitem__")) or not public_api._is_in_package(owners[0]):
+        if (
+            name.startswith("_") and (cls.__name__, name) != ("Lab", "__getitem__")
+        ) or not public_api._is_in_package(owners[0]):
             continue
         method = getattr(cls, name)
         if inspect.isfunction(method) and (method.__doc__ or len(owners) == 1):
@@ -83,7 +93,11 @@ def public_calls() -> dict[str, Any]:
             if inspect.isfunction(member):
                 calls[name] = member
             elif inspect.isclass(member) and member not in calls.values():
-                is_result = public in RETURNED or issubclass(member, Exception) or dataclasses.is_dataclass(member)
+                is_result = (
+                    public in RETURNED
+                    or issubclass(member, Exception)
+                    or dataclasses.is_dataclass(member)
+                )
                 if public_api._is_in_package(member.__init__) and not is_result:
                     calls[name] = member
                 calls |= {f"{name}.{method}": function for method, function in methods(member)}
@@ -106,18 +120,40 @@ def documented_parameters(docstring: str) -> set[str]:
 def test_call_documents_its_parameters_and_has_an_example(name: str) -> None:
     call = CALLS[name]
     docstring = inspect.cleandoc(call.__doc__ or "")
-    parameters = set(inspect.signature(call.__init__ if inspect.isclass(call) else call).parameters) - {"self"}
+    parameters = set(
+        inspect.signature(call.__init__ if inspect.isclass(call) else call).parameters
+    ) - {"self"}
     documented = documented_parameters(docstring)
     assert not parameters - documented, "describe each parameter under `Args:`"
-    # The methods of a tag share the docstrings of the client's methods, without their first parameter.
+    # The methods of a tag share the docstrings of the client's methods, without their first
+    # parameter.
     allowed = {"tag", "tags"} if ".Tag." in name else set()
-    assert "Args:" not in docstring or not documented - parameters - allowed, "the call does not have these parameters"
-    used = "lab[" if name.endswith("__getitem__") else "connect(" if name == "labkeeper.aio.Lab" else name.rpartition(".")[2]
-    assert used in docstring.partition("Examples:\n    >>> ")[2], "show the call under `Examples:`, in the format of doctest"
+    assert "Args:" not in docstring or not documented - parameters - allowed, (
+        "the call does not have these parameters"
+    )
+    used = (
+        "lab["
+        if name.endswith("__getitem__")
+        else "connect("
+        if name == "labkeeper.aio.Lab"
+        else name.rpartition(".")[2]
+    )
+    assert used in docstring.partition("Examples:\n    >>> ")[2], (
+        "show the call under `Examples:`, in the format of doctest"
+    )
 
 
 def test_calls_of_every_kind_are_found() -> None:
-    expected = ["connect", "Lab", "Lab.set", "Lab.close", "Tag.until", "aio.Lab.watch", "program.Program.step", "qt.Feed.default"]
+    expected = [
+        "connect",
+        "Lab",
+        "Lab.set",
+        "Lab.close",
+        "Tag.until",
+        "aio.Lab.watch",
+        "program.Program.step",
+        "qt.Feed.default",
+    ]
     assert {f"labkeeper.{name}" for name in expected} <= CALLS.keys()
 
 
@@ -128,10 +164,23 @@ def test_reference_has_a_page_for_every_module() -> None:
 
 @pytest.fixture(scope="module")
 def demo(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with Site(tmp_path_factory.mktemp("demo"), on_free_ports(LAB + DRIPS), nodes=1, node_toml=LONG_LEASE) as site, settled(site) as lab:
-        site.cli("preset", "push", shutil.copytree(ROOT / "deploy/demo/presets", site.dir / "presets"))
+    with (
+        Site(
+            tmp_path_factory.mktemp("demo"),
+            on_free_ports(LAB + DRIPS),
+            nodes=1,
+            node_toml=LONG_LEASE,
+        ) as site,
+        settled(site) as lab,
+    ):
+        site.cli(
+            "preset", "push", shutil.copytree(ROOT / "deploy/demo/presets", site.dir / "presets")
+        )
         lab.save_screen("pumpdown", (ROOT / "deploy/demo/screens/pumpdown.toml").read_text())
-        until(lambda: lab.history("cryo/*/flow").to_pandas().dropna().tag.nunique() == 2, "both flows are recorded")
+        until(
+            lambda: lab.history("cryo/*/flow").to_pandas().dropna().tag.nunique() == 2,
+            "both flows are recorded",
+        )
         yield site
 
 
@@ -153,7 +202,9 @@ def site(three_nodes: labkeeper.testing.Site) -> Iterator[labkeeper.testing.Site
 
 
 @pytest.fixture
-def lab(request: pytest.FixtureRequest, name: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[labkeeper.Lab]:
+def lab(
+    request: pytest.FixtureRequest, name: str, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[labkeeper.Lab]:
     site = request.getfixturevalue("optics" if "hall/spec/" in CALLS[name].__doc__ else "demo")
     monkeypatch.setenv("LABKEEPER_ENDPOINTS", site.endpoints)
     with labkeeper.connect(actor="ann", timeout=60) as lab:
@@ -163,7 +214,10 @@ def lab(request: pytest.FixtureRequest, name: str, monkeypatch: pytest.MonkeyPat
 @pytest.fixture
 def ramp(lab: labkeeper.Lab) -> labkeeper.Ramp:
     command = lab.set(MAGNET, -100)
-    until(lambda: (status := lab.command(command.id).ramp) and status.state == "ramping", "the ramp has started")
+    until(
+        lambda: (status := lab.command(command.id).ramp) and status.state == "ramping",
+        "the ramp has started",
+    )
     return lab.ramp(MAGNET)
 
 
@@ -172,7 +226,14 @@ def alarm(lab: labkeeper.Lab, name: str) -> labkeeper.Alarm:
     tag = f"furnace/rack/{name.rpartition('.')[2]}"
 
     def find(*, is_active: bool) -> labkeeper.Alarm | None:
-        return next((alarm for alarm in lab.alarms() if alarm.name == f"{tag}/drip" and alarm.active == is_active), None)
+        return next(
+            (
+                alarm
+                for alarm in lab.alarms()
+                if alarm.name == f"{tag}/drip" and alarm.active == is_active
+            ),
+            None,
+        )
 
     lab.set(tag, True, wait="verified")
     until(lambda: find(is_active=True), "the alarm is raised")
@@ -206,17 +267,36 @@ def feed(application: Any, lab: labkeeper.Lab) -> Iterator[Feed]:
     yield feed
     for each in list(_feeds):
         each.close()
-    # Qt requires that widgets are destroyed in their own thread. A later collection could run in any thread.
+    # Qt requires that widgets are destroyed in their own thread. A later collection could run in
+    # any thread.
     gc.collect()
 
 
 def assumed_names(name: str, source: str, fixture: Callable[[str], Any]) -> dict[str, Any]:
-    module = importlib.import_module(max((f"labkeeper{suffix}" for suffix in public_api.MODULES if f"labkeeper{suffix}." in name), key=len))
+    module = importlib.import_module(
+        max(
+            (
+                f"labkeeper{suffix}"
+                for suffix in public_api.MODULES
+                if f"labkeeper{suffix}." in name
+            ),
+            key=len,
+        )
+    )
     names: dict[str, Any] = {"__name__": "example"}
-    names |= {"labkeeper": labkeeper, "asyncio": asyncio, "run_program": run_program, "Program": labkeeper.program.Program}
+    names |= {
+        "labkeeper": labkeeper,
+        "asyncio": asyncio,
+        "run_program": run_program,
+        "Program": labkeeper.program.Program,
+    }
     names |= {public: getattr(module, public) for public in module.__all__}
     provided = {
-        "labkeeper": ["lab", *(["alarm"] if ".Alarm." in name else []), *(["ramp"] if "ramp." in source else [])],
+        "labkeeper": [
+            "lab",
+            *(["alarm"] if ".Alarm." in name else []),
+            *(["ramp"] if "ramp." in source else []),
+        ],
         "labkeeper.driver": ["link"] if re.search(r"(?<!\.)\blink\.", source) else [],
         "labkeeper.driver.bench": ["bench"] if "bench." in source else [],
         "labkeeper.program": [],
@@ -230,19 +310,29 @@ def assumed_names(name: str, source: str, fixture: Callable[[str], Any]) -> dict
 
 
 def bind_calls(scope: ast.AST, names: dict[str, Any]) -> None:
-    """Binds each call of the package to its signature. This covers the functions that an example defines and does not call."""
+    """Binds each call of the package to its signature. This covers the functions that an example
+    defines and does not call.
+    """
     for node in ast.iter_child_nodes(scope):
-        bind_calls(node, names | {"self": stand_in(names[node.name])} if is_driver(node, names) else names)
-    if not isinstance(scope, ast.Call) or not re.fullmatch(r"\w+(\.\w+)*", path := ast.unparse(scope.func)):
+        bind_calls(
+            node, names | {"self": stand_in(names[node.name])} if is_driver(node, names) else names
+        )
+    if not isinstance(scope, ast.Call) or not re.fullmatch(
+        r"\w+(\.\w+)*", path := ast.unparse(scope.func)
+    ):
         return
     first, *attributes = path.split(".")
     target = names.get(first)
     for attribute in attributes:
-        if not public_api._is_in_package(type(target)) and not isinstance(target, labkeeper.driver.Driver):
+        if not public_api._is_in_package(type(target)) and not isinstance(
+            target, labkeeper.driver.Driver
+        ):
             return
         target = getattr(target, attribute)
     if callable(target) and public_api._is_in_package(target):
-        inspect.signature(target).bind(*scope.args, **{keyword.arg: keyword.value for keyword in scope.keywords})
+        inspect.signature(target).bind(
+            *scope.args, **{keyword.arg: keyword.value for keyword in scope.keywords}
+        )
 
 
 def stand_in(cls: type) -> Any:
@@ -257,7 +347,9 @@ def is_driver(node: ast.AST, names: dict[str, Any]) -> bool:
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
-def test_example_prints_what_it_shows(name: str, request: pytest.FixtureRequest, tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_example_prints_what_it_shows(
+    name: str, request: pytest.FixtureRequest, tmp_path: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "examples").symlink_to(OVEN.parent)
     statements = doctest.DocTestParser().get_examples(CALLS[name].__doc__ or "")
@@ -269,6 +361,10 @@ def test_example_prints_what_it_shows(name: str, request: pytest.FixtureRequest,
             with contextlib.redirect_stdout(io.StringIO()) as printed:
                 if coroutine := eval(code, names):
                     runner.run(coroutine)
-            is_shown = doctest.OutputChecker().check_output(statement.want, printed.getvalue(), doctest.ELLIPSIS)
-            assert is_shown, f"{statement.source} printed {printed.getvalue()!r} instead of {statement.want!r}"
+            is_shown = doctest.OutputChecker().check_output(
+                statement.want, printed.getvalue(), doctest.ELLIPSIS
+            )
+            assert is_shown, (
+                f"{statement.source} printed {printed.getvalue()!r} instead of {statement.want!r}"
+            )
     bind_calls(ast.parse(source), names)

@@ -1,4 +1,6 @@
-"""`cluster drain` succeeds only if other nodes control the segments, and judges by the site's current state."""
+"""`cluster drain` succeeds only if other nodes control the segments, and judges by the site's
+current state.
+"""
 
 import socket
 import subprocess
@@ -17,11 +19,17 @@ tags.level = {{ register = "holding:0", type = "u16" }}
 
 
 def cluster(site, *arguments):
-    return subprocess.run([PROGRAM, "cluster", *arguments], env=site.env, capture_output=True, text=True)
+    return subprocess.run(
+        [PROGRAM, "cluster", *arguments], env=site.env, capture_output=True, text=True
+    )
 
 
 def is_alarmed(site):
-    return any(alarm["active"] for alarm in site.json("alarms")["alarms"] if alarm["alarm"] == "system/not-controlled/hall")
+    return any(
+        alarm["active"]
+        for alarm in site.json("alarms")["alarms"]
+        if alarm["alarm"] == "system/not-controlled/hall"
+    )
 
 
 def first_drain(site, node):
@@ -30,10 +38,15 @@ def first_drain(site, node):
 
 
 def test_drain_fails_if_the_new_owner_gets_no_response(tmp_path):
-    with Site(tmp_path, HEAD, nodes=2, node_toml=LONG_LEASE) as site, socket.create_server(("127.0.0.1", 0), backlog=1000) as silent:
+    with (
+        Site(tmp_path, HEAD, nodes=2, node_toml=LONG_LEASE) as site,
+        socket.create_server(("127.0.0.1", 0), backlog=1000) as silent,
+    ):
         first_drain(site, "lab-b")
         site.cli("cluster", "undrain", "lab-b")
-        (file := tmp_path / "silent.toml").write_text(HEAD + DEVICE.format(port=silent.getsockname()[1]))
+        (file := tmp_path / "silent.toml").write_text(
+            HEAD + DEVICE.format(port=silent.getsockname()[1])
+        )
         site.cli("site", "apply", str(file), "--yes")
 
         def has_given_up():
@@ -60,11 +73,19 @@ def test_takeover_during_a_pause_of_the_quorum_is_reported_afterwards(tmp_path):
         first_drain(site, "lab-b")
         site.cli("cluster", "undrain", "lab-b")
         site.fault("plc", "no_answer")
-        until(lambda: "has given up hall" in cluster(site, "drain", "lab-a", "--timeout", "2s").stderr, "the segment has moved")
+        until(
+            lambda: (
+                "has given up hall" in cluster(site, "drain", "lab-a", "--timeout", "2s").stderr
+            ),
+            "the segment has moved",
+        )
         until(lambda: is_alarmed(site), "the alarm is raised")
         old.kill()
         site.fault("plc", None)
-        until(lambda: "a segment report could not be delivered" in (new.dir / "log").read_text(), "the report has timed out")
+        until(
+            lambda: "a segment report could not be delivered" in (new.dir / "log").read_text(),
+            "the report has timed out",
+        )
         # Only the report can now show that the takeover has succeeded.
         site.fault("plc", "no_answer")
         old.start()

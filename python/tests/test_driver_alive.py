@@ -14,14 +14,19 @@ class Plc(Driver):
 
 
 def device(cls, text="", **options):
-    text, notes = _site_file.update_site(text, "plc", {"driver": "python"}, _site_file.tags(cls), **options)
+    text, notes = _site_file.update_site(
+        text, "plc", {"driver": "python"}, _site_file.tags(cls), **options
+    )
     return tomllib.loads(text)["devices"]["plc"], notes
 
 
 def test_alive_becomes_a_key_of_the_device():
     plc, notes = device(Plc)
     assert (plc["alive"], notes) == ({"tag": "cycle", "changes_within": "3s"}, [])
-    assert (plc["tags"]["cycle"], plc["tags"]["level"]["max_age"]) == ({"type": "i64", "pushed": True}, "10s")
+    assert (plc["tags"]["cycle"], plc["tags"]["level"]["max_age"]) == (
+        {"type": "i64", "pushed": True},
+        "10s",
+    )
 
 
 def test_value_in_the_site_file_stays_unless_it_is_overwritten():

@@ -1,4 +1,6 @@
-"""The write guard, failing getters and the orderly stop of a Python driver, on each kind of link. The instrument's state decides."""
+"""The write guard, failing getters and the orderly stop of a Python driver, on each kind of link.
+The instrument's state decides.
+"""
 
 import contextlib
 import os
@@ -27,7 +29,10 @@ from labkeeper.driver._harmless import is_harmless, is_plain_query
 from labkeeper.driver._twin import TwinServer
 
 CODE = Code(Path(__file__).parent / "guarded")
-INTERLOCK = '[interlocks.door]\nstage = "interlock"\nrequire = "hall/door/level < 5"\ntags = ["hall/unit/power"]\nmax_age = "1m"\n'
+INTERLOCK = (
+    '[interlocks.door]\nstage = "interlock"\nrequire = "hall/door/level < 5"\n'
+    'tags = ["hall/unit/power"]\nmax_age = "1m"\n'
+)
 Start = Callable[..., tuple[Site, labkeeper.Lab, Any]]
 on_every_link = pytest.mark.parametrize("link", ["tcp", "own", "host"])
 
@@ -41,17 +46,46 @@ def env(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
 
 @pytest.fixture
 def start(tmp_path: Path, env: dict[str, str]) -> Iterator[Start]:
-    """Starts a node whose device `unit` has this class and link. Returns the site, a client and the instrument."""
+    """Starts a node whose device `unit` has this class and link. Returns the site, a client and the
+    instrument.
+    """
     with contextlib.ExitStack() as stack:
 
-        def start(cls: str, link: str, *, has_interlock: bool = False, host_env: dict[str, str] | None = None, **keys: Any) -> Any:
+        def start(
+            cls: str,
+            link: str,
+            *,
+            has_interlock: bool = False,
+            host_env: dict[str, str] | None = None,
+            **keys: Any,
+        ) -> Any:
             server = stack.enter_context(contextlib.closing(TwinServer(CODE.load(cls))))
             # The driver's own socket times out before the device does.
             timeout = float(keys.setdefault("timeout", "20s").removesuffix("s")) * 0.7
             if link == "host":
-                options = [f"--class={cls}", "--listen=127.0.0.1:0", f"--state={tmp_path / 'state'}", f"--set=cable={server.address}"]
-                command = [sys.executable, "-m", "labkeeper.driver", "host", CODE.folder, *options, f"--set=timeout={timeout}"]
-                host = stack.enter_context(running(*command, stdout=subprocess.PIPE, text=True, env=os.environ | (host_env or {})))
+                options = [
+                    f"--class={cls}",
+                    "--listen=127.0.0.1:0",
+                    f"--state={tmp_path / 'state'}",
+                    f"--set=cable={server.address}",
+                ]
+                command = [
+                    sys.executable,
+                    "-m",
+                    "labkeeper.driver",
+                    "host",
+                    CODE.folder,
+                    *options,
+                    f"--set=timeout={timeout}",
+                ]
+                host = stack.enter_context(
+                    running(
+                        *command,
+                        stdout=subprocess.PIPE,
+                        text=True,
+                        env=os.environ | (host_env or {}),
+                    )
+                )
                 link = host.stdout.readline().split()[-1]
             elif link == "own":
                 keys["settings"] = {"cable": server.address, "timeout": timeout}
@@ -59,7 +93,12 @@ def start(tmp_path: Path, env: dict[str, str]) -> Iterator[Start]:
                 link = f"tcp://{server.address}"
             text = add_device(HEAD, CODE, "unit", cls, link, **keys)
             if has_interlock:
-                text = add_device(add_device(text, CODE, "door", "Knob", "own"), CODE, "demand", "Knob", "own") + INTERLOCK
+                text = (
+                    add_device(
+                        add_device(text, CODE, "door", "Knob", "own"), CODE, "demand", "Knob", "own"
+                    )
+                    + INTERLOCK
+                )
             site = stack.enter_context(Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE, env=env))
             lab = stack.enter_context(labkeeper.Lab(site.endpoints, timeout=30))
             good(lab, "hall/unit/pid")
@@ -69,13 +108,21 @@ def start(tmp_path: Path, env: dict[str, str]) -> Iterator[Start]:
 
 
 def wait_for_subscription_alarm(lab: labkeeper.Lab) -> None:
-    until(lambda: any(alarm.active and "subscription_failed" in alarm.name for alarm in lab.alarms()), "the refusal raises an alarm")
+    until(
+        lambda: any(alarm.active and "subscription_failed" in alarm.name for alarm in lab.alarms()),
+        "the refusal raises an alarm",
+    )
 
 
 @on_every_link
-def test_no_method_overrides_a_tripped_interlock_and_a_planned_stop_closes_the_driver(start: Start, link: str) -> None:
+def test_no_method_overrides_a_tripped_interlock_and_a_planned_stop_closes_the_driver(
+    start: Start, link: str
+) -> None:
     site, lab, heater = start("Heater", link, has_interlock=True)
-    until(lambda: {"P 1", "RAW 1"} <= set(heater.writes), "the first reading is handled once the interlock has a verdict")
+    until(
+        lambda: {"P 1", "RAW 1"} <= set(heater.writes),
+        "the first reading is handled once the interlock has a verdict",
+    )
     baking = lab.run("hall/unit/bake", wait="committed")
     until(lambda: "P 70" in heater.writes, "the action heats")
     lab.set("hall/door/level", 9)
@@ -84,7 +131,11 @@ def test_no_method_overrides_a_tripped_interlock_and_a_planned_stop_closes_the_d
     until(lambda: "BAKED" in heater.writes, "the cleanup has run")
 
     lab.set("hall/demand/level", 50)
-    good(lab, "hall/unit/subscription_error", lambda text: "regulate: " in text and "bypass: " in text)
+    good(
+        lab,
+        "hall/unit/subscription_error",
+        lambda text: "regulate: " in text and "bypass: " in text,
+    )
     good(lab, "hall/unit/demand", lambda demand: demand == 50)
     wait_for_subscription_alarm(lab)
     with pytest.raises(labkeeper.OutcomeUnknown, match="interlock door"):
@@ -98,8 +149,12 @@ def test_no_method_overrides_a_tripped_interlock_and_a_planned_stop_closes_the_d
     until(lambda: "LOCAL" in heater.writes, "close() has reached the instrument")
 
 
-def test_host_of_0_3_0_works_and_its_on_methods_pause_during_a_trip(start: Start, tmp_path: Path) -> None:
-    _, lab, heater = start("Heater", "host", has_interlock=True, host_env=old_package("0.3.0", tmp_path))
+def test_host_of_0_3_0_works_and_its_on_methods_pause_during_a_trip(
+    start: Start, tmp_path: Path
+) -> None:
+    _, lab, heater = start(
+        "Heater", "host", has_interlock=True, host_env=old_package("0.3.0", tmp_path)
+    )
     until(lambda: {"P 1", "RAW 1"} <= set(heater.writes), "the first reading is handled")
     lab.set("hall/door/level", 9)
     until(lambda: heater.values["P"] == "0", "the heater is off")
@@ -127,7 +182,9 @@ def test_runtime_of_0_3_0_runs_on_methods_during_a_trip_without_their_sends(
     assert not {"P 50", "RAW 50"} & set(heater.writes)
 
 
-def test_only_harmless_work_runs_under_a_restriction_and_a_caught_refusal_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_harmless_work_runs_under_a_restriction_and_a_caught_refusal_is_reported(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     class Oven(Driver):
         def __init__(self) -> None:
             self.history: list[float] = []
@@ -151,13 +208,27 @@ def test_only_harmless_work_runs_under_a_restriction_and_a_caught_refusal_is_rep
                 self.write_power(float(reading))
 
     monkeypatch.setattr(Link, "_before_send", vars(Link)["_before_send"])
-    guard, oven = Guard(lambda ask: SimpleNamespace(refusal="held" if ask["write"] else "", valid_ns=10**18), "own"), Oven()
+    guard, oven = (
+        Guard(
+            lambda ask: SimpleNamespace(refusal="held" if ask["write"] else "", valid_ns=10**18),
+            "own",
+        ),
+        Oven(),
+    )
     guard.install(Oven)
     events = Events(oven, lambda: None, guard)
     events.simulate("a/b/c", 5.0)
     events.handle_next("a tag is held")
-    assert (len(oven.history), events.problem()) == (1, "regulate: the write of power was refused: held")
-    for harmful in (oven.flush, lambda: [oven.flush() for _ in "a"], lambda: os.write(1, b""), lambda: vars(oven)):
+    assert (len(oven.history), events.problem()) == (
+        1,
+        "regulate: the write of power was refused: held",
+    )
+    for harmful in (
+        oven.flush,
+        lambda: [oven.flush() for _ in "a"],
+        lambda: os.write(1, b""),
+        lambda: vars(oven),
+    ):
         assert not is_harmless(oven, harmful)
     lines = [b"KRDG? A\n", b":SOUR:VOLT?\r\n", b"MEAS:VOLT?\n", b"P?;P 5\n", b"P?\nP 5\n", b"P 5\n"]
     assert list(filter(is_plain_query, lines)) == lines[:2]
@@ -184,24 +255,39 @@ def test_late_response_is_not_the_value_of_another_tag(start: Start, link: str) 
     meter.is_late = True
     assert not lab.measure("hall/unit/volts").is_good
     for name, expected in (("amps", 3), ("volts", 12)):
-        first_good = until(lambda name=name: [got for got in [lab.measure(f"hall/unit/{name}")] if got.is_good], "it responds again")
+        first_good = until(
+            lambda name=name: [got for got in [lab.measure(f"hall/unit/{name}")] if got.is_good],
+            "it responds again",
+        )
         assert first_good[0].value == expected
 
 
 @pytest.mark.parametrize("link", ["tcp", "own"])
-def test_getter_that_raises_or_gets_no_response_spoils_only_its_tag(start: Start, link: str) -> None:
+def test_getter_that_raises_or_gets_no_response_spoils_only_its_tag(
+    start: Start, link: str
+) -> None:
     _, lab, heater = start("Heater", link, timeout="3s")
     pid = good(lab, "hall/unit/pid")
     heater.values["V"] = "OPEN"
-    seen(lab, "hall/unit/sensor", lambda reading: reading.quality == "bad:device_error" and "ValueError" in reading.why)
+    seen(
+        lab,
+        "hall/unit/sensor",
+        lambda reading: reading.quality == "bad:device_error" and "ValueError" in reading.why,
+    )
     lab.set("hall/unit/power", 5, wait="verified")
     del heater.values["V"]
-    seen(lab, "hall/unit/sensor", lambda reading: reading.quality == "bad:timeout" and "not to this getter" in reading.why)
+    seen(
+        lab,
+        "hall/unit/sensor",
+        lambda reading: reading.quality == "bad:timeout" and "not to this getter" in reading.why,
+    )
     lab.set("hall/unit/power", 6, wait="verified")
     assert good(lab, "hall/unit/pid") == pid
 
 
-def test_guard_covers_overrides_and_steps_and_uses_no_expired_permission(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_guard_covers_overrides_and_steps_and_uses_no_expired_permission(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     done: list[object] = []
     asked: list[object] = []
     permission = SimpleNamespace(refusal="", valid_ns=10**18)

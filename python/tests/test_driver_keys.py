@@ -12,7 +12,9 @@ from labkeeper.driver._site_file import remove_table, update_site
 
 def merged(before, in_site, in_class):
     text, _ = update_site(HEAD, "oven", {"segment": "hall"}, {"target": in_site})
-    text, notes = update_site(text, "oven", {}, {"target": in_class}, previous=before and {"target": before})
+    text, notes = update_site(
+        text, "oven", {}, {"target": in_class}, previous=before and {"target": before}
+    )
     return tomllib.loads(text)["devices"]["oven"]["tags"]["target"], notes
 
 
@@ -32,7 +34,9 @@ def limits(bounds):
         (None, (5, 80), (0, 50), (5, 50)),
     ],
 )
-def test_limits_follow_the_class_unless_they_are_edited_and_a_narrowed_bound_always_applies(before, in_site, in_class, expected):
+def test_limits_follow_the_class_unless_they_are_edited_and_a_narrowed_bound_always_applies(
+    before, in_site, in_class, expected
+):
     keys, [note] = merged(limits(before), limits(in_site), limits(in_class))
     assert keys == limits(expected)
     assert ("stays" if expected == in_site else "changes from") in note
@@ -45,17 +49,39 @@ def test_limits_that_exclude_each_other_are_refused():
 
 def test_other_keys_follow_the_class_unless_they_are_edited():
     before = {"poll": "1min", "ramp": 1, "access": "rw", "safe": 0, "verify": {"tolerance": 1}}
-    in_site = {"poll": "1m", "ramp": 2, "access": "rw", "safe": 3, "verify": {"tolerance": 1, "timeout": "9s"}, "title": "T"}
+    in_site = {
+        "poll": "1m",
+        "ramp": 2,
+        "access": "rw",
+        "safe": 3,
+        "verify": {"tolerance": 1, "timeout": "9s"},
+        "title": "T",
+    }
     keys, _ = merged(before, in_site, {"poll": "5s", "ramp": 4, "verify": {"tolerance": 2}})
-    assert keys == {"poll": "5s", "ramp": 2, "safe": 3, "verify": {"tolerance": 2, "timeout": "9s"}, "title": "T"}
+    assert keys == {
+        "poll": "5s",
+        "ramp": 2,
+        "safe": 3,
+        "verify": {"tolerance": 2, "timeout": "9s"},
+        "title": "T",
+    }
 
 
 def test_removing_a_table_removes_nothing_else():
-    bodies = ["", "k = 1\n", "# note\nk = 1\n\nl = [\n  { a = 1 },\n]\n", "\n[[NAME.alarms]]\nk = 1\n", "[NAME.limits]  # c\nmin = 0\n"]
+    bodies = [
+        "",
+        "k = 1\n",
+        "# note\nk = 1\n\nl = [\n  { a = 1 },\n]\n",
+        "\n[[NAME.alarms]]\nk = 1\n",
+        "[NAME.limits]  # c\nmin = 0\n",
+    ]
     for seed in range(200):
         rng = random.Random(seed)
         names = rng.sample(["t", "t2", "at", '"t.x"'], 4)
-        text = "".join(f"# about {name}\n[tags.{name}]\n{rng.choice(bodies).replace('NAME', f'tags.{name}')}" for name in names)
+        text = "".join(
+            f"# about {name}\n[tags.{name}]\n{rng.choice(bodies).replace('NAME', f'tags.{name}')}"
+            for name in names
+        )
         expected, left = tomllib.loads(text), remove_table(text, ["tags", "t"])
         del expected["tags"]["t"]
         assert tomllib.loads(left) == expected and left.count("# about") == 4, seed

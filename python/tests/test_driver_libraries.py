@@ -1,4 +1,6 @@
-"""Drivers that use instrument libraries: `link.visa()`, PyVISA's errors, refused values, tag keywords and `driver wrap` for PyMeasure."""
+"""Drivers that use instrument libraries: `link.visa()`, PyVISA's errors, refused values, tag
+keywords and `driver wrap` for PyMeasure.
+"""
 
 import math
 import random
@@ -67,7 +69,7 @@ class Meter(Driver):
     def mode(self) -> Mode: return self.current
     @mode.write
     def write_mode(self, value): self.current = Mode[value.name]
-"""
+"""  # noqa: E501
 
 
 @pytest.fixture
@@ -97,7 +99,8 @@ class Scripted(Link):
 def test_visa_resource_reads_text_and_binary_values_however_they_are_split():
     for seed in range(100):
         rng = random.Random(seed)
-        values = rng.choices([10, 2570, -1, 35, 13], k=rng.randrange(1, 60))  # 10 is the terminator.
+        # 10 is the terminator.
+        values = rng.choices([10, 2570, -1, 35, 13], k=rng.randrange(1, 60))
         data = struct.pack(f">{len(values)}h", *values)
         block = b"#3%03d%s\n" % (len(data), data)
         link = Scripted(b"1,2.5\n" + block + b"last\n", rng)
@@ -115,7 +118,9 @@ def test_visa_resource_reads_text_and_binary_values_however_they_are_split():
 def test_visa_discards_a_late_response_before_the_next_query():
     class Late(Scripted):
         def _send(self, data, *, afresh):
-            self.response = (b"" if afresh else self.response) + (b"1.5\n" if data == b"V?\n" else b"Mak")
+            self.response = (b"" if afresh else self.response) + (
+                b"1.5\n" if data == b"V?\n" else b"Mak"
+            )
 
     link = Late(b"", random.Random(0))
     resource = link.visa()
@@ -125,7 +130,10 @@ def test_visa_discards_a_late_response_before_the_next_query():
     assert resource.query("V?") == "1.5"
 
 
-@pytest.mark.parametrize("query", ["self.link.visa().query", "Instrument(self.link.pymeasure(), 'meter', includeSCPI=False).ask"])
+@pytest.mark.parametrize(
+    "query",
+    ["self.link.visa().query", "Instrument(self.link.pymeasure(), 'meter', includeSCPI=False).ask"],
+)
 def test_repeated_response_does_not_shift_the_readings_of_a_library(tmp_path, query):
     source = f"""
 from pymeasure.instruments import Instrument
@@ -199,14 +207,25 @@ def test_int_enum_is_an_integer_tag_with_labels():
 
     assert tags(Pump)["state"]["labels"] == {"0": "stopped"}
     Pump.mode = Pushed(Mode)
-    assert tags(Pump)["mode"] == {"type": "i64", "labels": {"0": "OFF", "4": "FAST"}, "pushed": True}
+    assert tags(Pump)["mode"] == {
+        "type": "i64",
+        "labels": {"0": "OFF", "4": "FAST"},
+        "pushed": True,
+    }
 
 
 def test_misspelled_keyword_fails_with_a_suggestion(meter):
-    (meter / "visa_meter.py").write_text(METER.replace("@tag\n    def volts", "@tag(tolerence=0.1)\n    def volts"))
+    (meter / "visa_meter.py").write_text(
+        METER.replace("@tag\n    def volts", "@tag(tolerence=0.1)\n    def volts")
+    )
     (meter / "site.toml").write_text(HEAD)
-    for arguments in (["run", meter, "--sim"], ["tags", meter, "--site", meter / "site.toml", "--device", "m"]):
-        assert "Meter.volts has the unknown keyword tolerence; did you mean tolerance?" in tool(*arguments, status=2)
+    for arguments in (
+        ["run", meter, "--sim"],
+        ["tags", meter, "--site", meter / "site.toml", "--device", "m"],
+    ):
+        assert "Meter.volts has the unknown keyword tolerence; did you mean tolerance?" in tool(
+            *arguments, status=2
+        )
 
 
 def wrapped(tmp_path, source, writable=(), read_only=()):
@@ -216,10 +235,19 @@ def wrapped(tmp_path, source, writable=(), read_only=()):
     return "\n".join(report), tags(runpy.run_path(str(folder / f"{folder.name}.py"))["Wrapped"])
 
 
-def test_wrap_takes_units_limits_and_labels_from_the_class_and_makes_only_named_tags_writable(tmp_path):
+def test_wrap_takes_units_limits_and_labels_from_the_class_and_makes_only_named_tags_writable(
+    tmp_path,
+):
     source = "pymeasure:keithley.Keithley2400"
-    report, found = wrapped(tmp_path, source, ["source_voltage", "current", "source_enabled", "source_mode"], ["source_current"])
-    assert {name: (keys["type"], keys.get("unit"), keys.get("access")) for name, keys in found.items()} == {
+    report, found = wrapped(
+        tmp_path,
+        source,
+        ["source_voltage", "current", "source_enabled", "source_mode"],
+        ["source_current"],
+    )
+    assert {
+        name: (keys["type"], keys.get("unit"), keys.get("access")) for name, keys in found.items()
+    } == {
         "source_voltage": ("f64", "V", "rw"),
         "current": ("f64", "A", None),
         "source_enabled": ("bool", None, "rw"),
@@ -228,30 +256,73 @@ def test_wrap_takes_units_limits_and_labels_from_the_class_and_makes_only_named_
     }
     assert found["source_voltage"]["limits"] == {"min": -210, "max": 210}
     assert found["source_mode"]["labels"] == {"0": "current", "1": "voltage"}
-    assert "at every takeover, Keithley2400 sends ':FORMAT:ELEMENTS" in report and "polling current sends MEASure" in report
+    assert (
+        "at every takeover, Keithley2400 sends ':FORMAT:ELEMENTS" in report
+        and "polling current sends MEASure" in report
+    )
     _, everything = wrapped(tmp_path, source)
-    assert found.keys() < everything.keys() and not any("access" in keys for keys in everything.values())
-    device = {"segment": "hall", "driver": "python", "code": "a", "digest": "0" * 32, "class": "A", "link": "own"}
+    assert found.keys() < everything.keys() and not any(
+        "access" in keys for keys in everything.values()
+    )
+    device = {
+        "segment": "hall",
+        "driver": "python",
+        "code": "a",
+        "digest": "0" * 32,
+        "class": "A",
+        "link": "own",
+    }
     (tmp_path / "site.toml").write_text(update_site(HEAD, "smu", device, everything | found)[0])
     subprocess.run([PROGRAM, "site", "check", tmp_path / "site.toml"], check=True)
 
 
 def test_polls_of_a_wrapped_class_send_only_plain_queries(tmp_path):
     _, found = wrapped(tmp_path, "pymeasure:keithley.Keithley2400")
-    assert [found[name].get("poll") for name in ("current", "voltage", "source_voltage")] == [False, False, "10s"]
-    for message in (":MEASure:CURR?", "meas2:volt?", ":READ?", "*TST?", "*ESR?", "SYST:ERR?", "STAT:QUES?", "CONF:VOLT;:FETC?"):
+    assert [found[name].get("poll") for name in ("current", "voltage", "source_voltage")] == [
+        False,
+        False,
+        "10s",
+    ]
+    for message in (
+        ":MEASure:CURR?",
+        "meas2:volt?",
+        ":READ?",
+        "*TST?",
+        "*ESR?",
+        "SYST:ERR?",
+        "STAT:QUES?",
+        "CONF:VOLT;:FETC?",
+    ):
         assert first_effect(["VOLT?", message], [], is_setting=False) == message
-    for message in ("FETC?", "KRDG? A", "IN_PV_00", "CALC:DATA?", "STAT:OPER:COND?", "MEASU:IMM:VAL?", "INST:NSEL 2;:VOLT?", "READY?"):
+    for message in (
+        "FETC?",
+        "KRDG? A",
+        "IN_PV_00",
+        "CALC:DATA?",
+        "STAT:OPER:COND?",
+        "MEASU:IMM:VAL?",
+        "INST:NSEL 2;:VOLT?",
+        "READY?",
+    ):
         assert first_effect([message], [], is_setting=False) is None, message
     assert first_effect(["OUTP ON", "FETC?"], ["OUTP ON"], is_setting=True) == "OUTP ON"
     assert first_effect(["CAL:AUTO?"], [], is_setting=True) is None
 
 
 def test_setting_whose_query_has_an_effect_is_write_only():
-    library = types.SimpleNamespace(GET="self.instrument.{path}", SET="self.instrument.{path} = {value}", CLOSE=[])
-    quantity, namespace = Quantity("volt", "x", "", "", True, float, (0, 5), is_writable=True, effect=":READ?"), {"__name__": "generated"}
+    library = types.SimpleNamespace(
+        GET="self.instrument.{path}", SET="self.instrument.{path} = {value}", CLOSE=[]
+    )
+    quantity, namespace = (
+        Quantity("volt", "x", "", "", True, float, (0, 5), is_writable=True, effect=":READ?"),
+        {"__name__": "generated"},
+    )
     exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], [quantity]), namespace)
-    assert tags(namespace["Source"])["volt"] == {"type": "f64", "access": "w", "limits": {"min": 0, "max": 5}}
+    assert tags(namespace["Source"])["volt"] == {
+        "type": "f64",
+        "access": "w",
+        "limits": {"min": 0, "max": 5},
+    }
 
 
 def test_wrap_finds_channels_and_the_terminators_of_the_class(tmp_path):
@@ -279,24 +350,38 @@ def test_wrap_explains_why_it_fails_and_writes_nothing(tmp_path, source, names, 
 
 
 def test_any_names_and_texts_of_a_class_give_a_valid_driver():
-    library = types.SimpleNamespace(GET="self.instrument.{path}", SET="self.instrument.{path} = {value}", CLOSE=[])
+    library = types.SimpleNamespace(
+        GET="self.instrument.{path}", SET="self.instrument.{path} = {value}", CLOSE=[]
+    )
     for seed in range(200):
         rng = random.Random(seed)
         texts = ["".join(rng.choices("a1 \"'\\\n#{}µ", k=rng.randrange(6))) for _ in range(5)]
-        names = rng.sample(["open", "link", "tag", "float", "class", "x", "X", "write_x", "x_", "µ", "a" * 70], 4)
-        quantities = [Quantity(name, "x", texts[0], texts[1], has_setter=True, kind=float, is_writable=True) for name in names]
+        names = rng.sample(
+            ["open", "link", "tag", "float", "class", "x", "X", "write_x", "x_", "µ", "a" * 70], 4
+        )
+        quantities = [
+            Quantity(name, "x", texts[0], texts[1], has_setter=True, kind=float, is_writable=True)
+            for name in names
+        ]
         quantities[0].set_choices(texts[2:], is_mapped=True)
         namespace = {"__name__": "generated"}
-        exec(_source.driver("Path", library, "pathlib.Path", ["pass"], texts, quantities), namespace)
+        exec(
+            _source.driver("Path", library, "pathlib.Path", ["pass"], texts, quantities), namespace
+        )
         found = tags(namespace["Path"])
-        assert len(found) == 4 and all(re.fullmatch(r"[A-Za-z]\w{0,63}", name, re.ASCII) for name in found), seed
+        assert len(found) == 4 and all(
+            re.fullmatch(r"[A-Za-z]\w{0,63}", name, re.ASCII) for name in found
+        ), seed
         assert all(keys["access"] == "rw" for keys in found.values()), seed
         assert list(found.values())[1].get("unit", "") == texts[1], seed
 
 
 def test_wrapped_flag_is_not_true_for_every_text():
     library = types.SimpleNamespace(GET="self.instrument.{path}", CLOSE=[])
-    quantities, namespace = [Quantity("output", "x", "", "", has_setter=False, kind=bool)], {"__name__": "generated"}
+    quantities, namespace = (
+        [Quantity("output", "x", "", "", has_setter=False, kind=bool)],
+        {"__name__": "generated"},
+    )
     exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], quantities), namespace)
     driver = namespace["Source"]()
 
@@ -311,7 +396,10 @@ def test_wrapped_flag_is_not_true_for_every_text():
 
 def test_wrapped_number_has_no_value_when_the_instrument_reports_an_overflow():
     library = types.SimpleNamespace(GET="self.instrument.{path}", CLOSE=[])
-    quantities, namespace = [Quantity("current", "x", "", "", has_setter=False, kind=float)], {"__name__": "generated"}
+    quantities, namespace = (
+        [Quantity("current", "x", "", "", has_setter=False, kind=float)],
+        {"__name__": "generated"},
+    )
     exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], quantities), namespace)
     driver = namespace["Source"]()
 
@@ -334,7 +422,14 @@ def test_another_spelling_of_a_duration_is_not_reported_as_a_difference():
 
 def test_docs_visa_example_reads_its_instrument(tmp_path):
     page = (ROOT / "docs/guides/python-instruments.md").read_text()
-    source = next(block for block in re.findall(r"(?s)```python\n(.*?)```", page) if "link.visa(" in block and "qcodes" not in block)
+    source = next(
+        block
+        for block in re.findall(r"(?s)```python\n(.*?)```", page)
+        if "link.visa(" in block and "qcodes" not in block
+    )
     write_project(tmp_path / "docs_scope", [], {"docs_scope.py": source})
-    with serving(SourceMeter) as instrument, Bench(tmp_path / "docs_scope", link=f"tcp://{instrument.address}", timeout=20) as bench:
+    with (
+        serving(SourceMeter) as instrument,
+        Bench(tmp_path / "docs_scope", link=f"tcp://{instrument.address}", timeout=20) as bench,
+    ):
         assert bench.read("peak") == 10

@@ -1,4 +1,6 @@
-"""VISA and serial links, shared links, long setters and the timeout of `open()`. The instrument's state decides."""
+"""VISA and serial links, shared links, long setters and the timeout of `open()`. The instrument's
+state decides.
+"""
 
 import contextlib
 import functools
@@ -34,15 +36,22 @@ CODE = Code(Path(__file__).parent / "linked")
 
 
 def interlock(*tags):
-    return f'[interlocks.door]\nstage = "interlock"\nrequire = "hall/door/opened < 1"\ntags = {list(tags)}\nmax_age = "1m"\n'
+    return (
+        '[interlocks.door]\nstage = "interlock"\nrequire = "hall/door/opened < 1"\n'
+        f'tags = {list(tags)}\nmax_age = "1m"\n'
+    )
 
 
 @pytest.fixture(scope="module")
 def env(tmp_path_factory):
-    """Installs the driver. It gets pyserial and PyVISA from this Python, so that nothing is downloaded."""
+    """Installs the driver. It gets pyserial and PyVISA from this Python, so that nothing is
+    downloaded.
+    """
     directory = tmp_path_factory.mktemp("drivers")
     tool("install", CODE.folder, LABKEEPER_DRIVERS=str(directory))
-    (next(directory.glob("*/lib/*/site-packages")) / "test-packages.pth").write_text(sysconfig.get_path("purelib"))
+    (next(directory.glob("*/lib/*/site-packages")) / "test-packages.pth").write_text(
+        sysconfig.get_path("purelib")
+    )
     return {"LABKEEPER_DRIVERS": str(directory)}
 
 
@@ -59,7 +68,11 @@ def link_to(stack, twin, kind):
     if kind == "vxi-11":
         return f"visa://{stack.enter_context(Vxi11Server(twin)).resource}"
     address = stack.enter_context(serving(lambda: twin)).address
-    return f"tcp://{address}" if kind == "tcp" else f"visa://TCPIP::{address.replace(':', '::')}::SOCKET"
+    return (
+        f"tcp://{address}"
+        if kind == "tcp"
+        else f"visa://TCPIP::{address.replace(':', '::')}::SOCKET"
+    )
 
 
 def start(stack, tmp_path, env, text):
@@ -73,7 +86,9 @@ def wait_for_interlock(site):
 
 def site_check(tmp_path, text):
     (tmp_path / "site.toml").write_text(text)
-    result = subprocess.run([PROGRAM, "site", "check", tmp_path / "site.toml"], capture_output=True, text=True)
+    result = subprocess.run(
+        [PROGRAM, "site", "check", tmp_path / "site.toml"], capture_output=True, text=True
+    )
     return result.stdout + result.stderr if result.returncode else ""
 
 
@@ -96,16 +111,26 @@ def test_address_gets_the_form_of_the_site_file(typed, stored):
 @pytest.mark.parametrize("scheme", ["socket", "rfc2217"])
 def test_timeout_of_the_device_ends_an_unanswered_handshake_with_a_serial_server(scheme):
     # One connection fills the backlog, so the kernel ignores the next handshake.
-    with socket.create_server(("127.0.0.1", 0), backlog=0) as server, socket.create_connection(server.getsockname()) as other:
-        link = TRANSPORTS["serial"](_address.parse(f"serial://{scheme}://127.0.0.1:{server.getsockname()[1]}"), 1_000)
+    with (
+        socket.create_server(("127.0.0.1", 0), backlog=0) as server,
+        socket.create_connection(server.getsockname()) as other,
+    ):
+        link = TRANSPORTS["serial"](
+            _address.parse(f"serial://{scheme}://127.0.0.1:{server.getsockname()[1]}"), 1_000
+        )
         # pyserial reports its own timeout as a plain OSError.
-        with pytest.raises(TimeoutError, match="cannot be opened: the instrument did not respond in time"):
+        with pytest.raises(
+            TimeoutError, match="cannot be opened: the instrument did not respond in time"
+        ):
             link.connect()
         assert other.send(b"still open") == 10
 
 
 def test_timeout_of_the_device_ends_the_handshake_with_each_address_of_a_serial_server(monkeypatch):
-    with socket.create_server(("127.0.0.1", 0), backlog=0) as server, socket.create_connection(server.getsockname()):
+    with (
+        socket.create_server(("127.0.0.1", 0), backlog=0) as server,
+        socket.create_connection(server.getsockname()),
+    ):
         addresses, errors = socket.getaddrinfo(*server.getsockname(), type=socket.SOCK_STREAM), []
 
         class RecordingSocket(socket.socket):
@@ -119,18 +144,46 @@ def test_timeout_of_the_device_ends_the_handshake_with_each_address_of_a_serial_
         monkeypatch.setattr(socket, "getaddrinfo", lambda *_: addresses * 2)
         monkeypatch.setattr(socket, "socket", RecordingSocket)
         with pytest.raises(TimeoutError):
-            TRANSPORTS["serial"](_address.parse(f"serial://socket://127.0.0.1:{server.getsockname()[1]}"), 500).connect()
-        assert len(errors) == 2 and TimeoutError not in errors, "pyserial's own timeout ended a handshake"
+            TRANSPORTS["serial"](
+                _address.parse(f"serial://socket://127.0.0.1:{server.getsockname()[1]}"), 500
+            ).connect()
+        assert len(errors) == 2 and TimeoutError not in errors, (
+            "pyserial's own timeout ended a handshake"
+        )
 
 
 def test_node_and_tools_accept_the_same_links(tmp_path):
     rng = random.Random(54)
-    starts = ["tcp://h:1", "tcp://h", "host://h:2", "visa://GPIB0::1", "visa://", "serial:///dev/x", "serial://x", "serial://COM1"]
-    options = ["baud=9600", "baud=0", "baud=+1", "format=8N1", "format=9N1", "flow=rtscts", "flow=", "backend=@py", "backend=/x.so"]
+    starts = [
+        "tcp://h:1",
+        "tcp://h",
+        "host://h:2",
+        "visa://GPIB0::1",
+        "visa://",
+        "serial:///dev/x",
+        "serial://x",
+        "serial://COM1",
+    ]
+    options = [
+        "baud=9600",
+        "baud=0",
+        "baud=+1",
+        "format=8N1",
+        "format=9N1",
+        "flow=rtscts",
+        "flow=",
+        "backend=@py",
+        "backend=/x.so",
+    ]
     options += ["gpib=30", "gpib=31", "gpib=07", "gpib", "x=1"]
     text, is_valid = HEAD, {}
     for number in range(300):
-        link = rng.choice(starts).replace("h:", f"h{number}:").replace("/x", f"/x{number}").replace("1", f"1{number}")
+        link = (
+            rng.choice(starts)
+            .replace("h:", f"h{number}:")
+            .replace("/x", f"/x{number}")
+            .replace("1", f"1{number}")
+        )
         link += "?" * bool(chosen := rng.choices(options, k=rng.randrange(3))) + "&".join(chosen)
         try:
             is_valid[number] = _address.normalize(link) == link
@@ -138,7 +191,10 @@ def test_node_and_tools_accept_the_same_links(tmp_path):
             is_valid[number] = False
         # A link that is not even well-formed would hide the findings about all others.
         if not link.startswith(("tcp://h?", "visa://?")) and link not in ("tcp://h", "visa://"):
-            keys = f'segment = "hall"\ndriver = "python"\ncode = "a 1"\ndigest = "{"a" * 32}"\nclass = "A"\nlink = "{link}"\n'
+            keys = (
+                f'segment = "hall"\ndriver = "python"\ncode = "a 1"\ndigest = "{"a" * 32}"\n'
+                f'class = "A"\nlink = "{link}"\n'
+            )
             text += f"[devices.d{number}]\n{keys}"
     report = site_check(tmp_path, text)
     for name in tomllib.loads(text)["devices"]:
@@ -147,13 +203,25 @@ def test_node_and_tools_accept_the_same_links(tmp_path):
 
 
 def test_site_check_refuses_a_link_that_cannot_be_shared(tmp_path):
-    text = add_device(HEAD + "[segments.yard]\n", CODE, "a", "Door", "serial:///dev/ttyS0?baud=300&gpib=1")
-    assert not site_check(tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?gpib=2&baud=300"))
-    assert "differs from that of a" in site_check(tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=600"))
-    assert "one segment" in site_check(tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=300", segment="yard"))
+    text = add_device(
+        HEAD + "[segments.yard]\n", CODE, "a", "Door", "serial:///dev/ttyS0?baud=300&gpib=1"
+    )
+    assert not site_check(
+        tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?gpib=2&baud=300")
+    )
+    assert "differs from that of a" in site_check(
+        tmp_path, add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=600")
+    )
+    assert "one segment" in site_check(
+        tmp_path,
+        add_device(text, CODE, "b", "Door", "serial:///dev/ttyS0?baud=300", segment="yard"),
+    )
 
 
-@pytest.mark.parametrize("dependencies", ["", "dependencies = []\n", 'dependencies = [\n  "numpy", # arrays\n  "PyVISA>=1",\n]\n'])
+@pytest.mark.parametrize(
+    "dependencies",
+    ["", "dependencies = []\n", 'dependencies = [\n  "numpy", # arrays\n  "PyVISA>=1",\n]\n'],
+)
 def test_packages_of_a_link_are_added_to_the_project_once(tmp_path, dependencies):
     (tmp_path / "pyproject.toml").write_text(f'[project]\nname = "a"\n{dependencies}')
     assert "pyserial" in _address.add_requirements(tmp_path, "ASRL1::INSTR")
@@ -164,7 +232,11 @@ def test_packages_of_a_link_are_added_to_the_project_once(tmp_path, dependencies
 @pytest.mark.parametrize("kind", ["serial", "visa-serial", "visa-socket", "vxi-11"])
 def test_bench_reads_and_writes_over_the_link(stack, kind):
     line = Line(V=12)
-    bench = stack.enter_context(Bench(CODE.folder, "Supply", link=link_to(stack, line, kind).partition("://")[2], timeout=20))
+    bench = stack.enter_context(
+        Bench(
+            CODE.folder, "Supply", link=link_to(stack, line, kind).partition("://")[2], timeout=20
+        )
+    )
     bench.write("amps", 3)
     assert (bench.read("volts"), bench.read("amps"), line.writes) == (12, 3, ["I +3"])
 
@@ -185,20 +257,48 @@ def test_serial_port_gets_its_settings_and_explains_failures(stack, tmp_path):
     link.connect()
     stack.callback(link.disconnect)
     _, _, flags, _, speed, _, _ = termios.tcgetattr(link._connection.fd)
-    assert (speed, flags & termios.CSTOPB, flags & termios.HUPCL) == (termios.B19200, termios.CSTOPB, 0)
-    for target, reason in ((path, "is using it"), (tmp_path / "none", "no such port"), (__file__, "not a serial port")):
+    assert (speed, flags & termios.CSTOPB, flags & termios.HUPCL) == (
+        termios.B19200,
+        termios.CSTOPB,
+        0,
+    )
+    for target, reason in (
+        (path, "is using it"),
+        (tmp_path / "none", "no such port"),
+        (__file__, "not a serial port"),
+    ):
         with pytest.raises(OSError, match=reason):
             TRANSPORTS["serial"](_address.parse(str(target)), 1000).connect()
 
 
 def test_wrap_takes_a_serial_port_and_adds_its_package(stack, tmp_path):
-    wrap("pymeasure:keithley.Keithley2000", tmp_path / "meter", None, [], ["voltage_range"], {}, link_to(stack, Line(), "serial"))
+    wrap(
+        "pymeasure:keithley.Keithley2000",
+        tmp_path / "meter",
+        None,
+        [],
+        ["voltage_range"],
+        {},
+        link_to(stack, Line(), "serial"),
+    )
     assert "pyserial" in Code(tmp_path / "meter").dependencies
 
 
 def test_run_uses_a_serial_gate_and_a_missing_claim_is_explained(stack, tmp_path):
     path, address = stack.enter_context(serial_port(Line(V=12))), f"127.0.0.1:{free_port()}"
-    stack.enter_context(running(PROGRAM, "gate", "--listen", address, "--serial", path, "--line=9600,8N1", "--state", tmp_path / "state"))
+    stack.enter_context(
+        running(
+            PROGRAM,
+            "gate",
+            "--listen",
+            address,
+            "--serial",
+            path,
+            "--line=9600,8N1",
+            "--state",
+            tmp_path / "state",
+        )
+    )
     run = ["run", CODE.folder, "--class=Supply", f"--link={address}", "--count=1", "--timeout=20s"]
     until(lambda: "volts  12.0" in tool(*run, "--gate"), "the gate relays")
     assert "fence = { gate" in tool(*run)
@@ -207,10 +307,17 @@ def test_run_uses_a_serial_gate_and_a_missing_claim_is_explained(stack, tmp_path
 def readings_while(lab, tags, fault):
     """Returns the good values of the tags from before a fault until all have recovered."""
     values = {name: set() for name in tags}
-    subscription = lab.on(tags, lambda reading: values[reading.tag].update([reading.value] * reading.is_good), hz=50)
+    subscription = lab.on(
+        tags, lambda reading: values[reading.tag].update([reading.value] * reading.is_good), hz=50
+    )
     fault()
     for name in tags * 3:
-        values[name].add(until(lambda name=name: lab.measure(name).is_good and lab.measure(name), f"{name} recovers").value)
+        values[name].add(
+            until(
+                lambda name=name: lab.measure(name).is_good and lab.measure(name),
+                f"{name} recovers",
+            ).value
+        )
     subscription.cancel()
     return list(values.values())
 
@@ -230,7 +337,10 @@ def test_late_response_shifts_no_reading_on_any_link(stack, tmp_path, env):
         server.misses_read = True
         for line in lines.values():
             line.late.add("V?")
-        until(lambda: not server.misses_read and not any(line.late for line in lines.values()), "a response is late")
+        until(
+            lambda: not server.misses_read and not any(line.late for line in lines.values()),
+            "a response is late",
+        )
 
     assert readings_while(lab, tags, delay_responses) == [{12}, {3}] * 3
 
@@ -240,9 +350,13 @@ def test_instruments_share_a_gpib_adapter(stack, tmp_path, env, kind):
     adapter = GpibAdapter({8: Line(V=8, I=1), 24: Line(V=24, I=2)})
     link, text = link_to(stack, adapter, kind), HEAD
     for address in adapter.instruments:
-        text = add_device(text, CODE, f"m{address}", "Supply", f"{link}?gpib={address}", timeout="2s")
+        text = add_device(
+            text, CODE, f"m{address}", "Supply", f"{link}?gpib={address}", timeout="2s"
+        )
     _, lab = start(stack, tmp_path, env, text)
-    tags = [f"hall/m{address}/{name}" for address in adapter.instruments for name in ("volts", "amps")]
+    tags = [
+        f"hall/m{address}/{name}" for address in adapter.instruments for name in ("volts", "amps")
+    ]
     assert [good(lab, name) for name in tags] == [8, 1, 24, 2]
     lab.set("hall/m24/amps", 5, wait="verified")
     assert [line.writes for line in adapter.instruments.values()] == [[], ["I +5"]]
@@ -262,7 +376,10 @@ def test_failures_of_one_device_leave_the_others_on_its_line_working(stack, tmp_
     for unit in "ab":
         text = add_device(text, CODE, unit, "Supply", link, settings={"unit": unit}, timeout="2s")
     site, lab = start(stack, tmp_path, env, text)
-    tags, pid = [f"hall/{unit}/{name}" for unit in "ab" for name in ("volts", "amps")], good(lab, "hall/b/pid")
+    tags, pid = (
+        [f"hall/{unit}/{name}" for unit in "ab" for name in ("volts", "amps")],
+        good(lab, "hall/b/pid"),
+    )
     assert [good(lab, f"hall/{unit}/beat") for unit in "ab"] == ["a", "b"]
     wait_for_interlock(site)
 
@@ -278,7 +395,9 @@ def test_failures_of_one_device_leave_the_others_on_its_line_working(stack, tmp_
     seen(lab, "hall/a/volts", lambda reading: not reading.is_good)
     lab.set("hall/b/amps", 6, wait="verified")
     # The line is now busy with an `open()` that does not return.
-    site.apply(add_device(text, CODE, "c", "SlowStart", link, settings={"unit": "c"}, open_timeout="2m"))
+    site.apply(
+        add_device(text, CODE, "c", "SlowStart", link, settings={"unit": "c"}, open_timeout="2m")
+    )
     until(lambda: line.values["cOPENING"], "the new device opens")
     lab.set("hall/door/opened", 1)
     until(lambda: line.values["bI"] == 0, "the safe value arrives")
@@ -290,7 +409,16 @@ def test_failures_of_one_device_leave_the_others_on_its_line_working(stack, tmp_
 def test_open_has_its_own_timeout(stack, tmp_path, env):
     (tmp_path / "site.toml").write_text(HEAD)
     link = link_to(stack, line := Line(), "tcp")
-    tool("tags", CODE.folder, "--site", tmp_path / "site.toml", "--device=slow", "--segment=hall", "--class=SlowStart", f"--link={link}")
+    tool(
+        "tags",
+        CODE.folder,
+        "--site",
+        tmp_path / "site.toml",
+        "--device=slow",
+        "--segment=hall",
+        "--class=SlowStart",
+        f"--link={link}",
+    )
     text = (tmp_path / "site.toml").read_text()
     assert 'open_timeout = "2min"' in text
     site, lab = start(stack, tmp_path / "site", env, text.replace('"2min"', '"100ms"'))
@@ -301,9 +429,13 @@ def test_open_has_its_own_timeout(stack, tmp_path, env):
 
 
 @pytest.mark.parametrize("kind", ["tcp", "serial"])
-def test_long_setter_shows_progress_and_ends_at_a_stop_an_error_a_trip_and_a_restart(stack, tmp_path, env, kind):
+def test_long_setter_shows_progress_and_ends_at_a_stop_an_error_a_trip_and_a_restart(
+    stack, tmp_path, env, kind
+):
     link = link_to(stack, line := Line(V=12), kind)
-    text = add_device(add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", "Magnet", link) + interlock("hall/m/field", "hall/m/sweep")
+    text = add_device(
+        add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", "Magnet", link
+    ) + interlock("hall/m/field", "hall/m/sweep")
     site, lab = start(stack, tmp_path, env, text)
     good(lab, "hall/m/volts")
     wait_for_interlock(site)
@@ -316,7 +448,10 @@ def test_long_setter_shows_progress_and_ends_at_a_stop_an_error_a_trip_and_a_res
 
     command = begin(1)
     lab.set("hall/m/amps", 2, wait="verified")
-    assert (lab.measure("hall/m/volts").value, lab.measure("hall/m/field_done").value) == (12, False)
+    assert (lab.measure("hall/m/volts").value, lab.measure("hall/m/field_done").value) == (
+        12,
+        False,
+    )
     line.values["FIELD"] = 1
     command.wait(60, until="verified")
     assert line.writes == ["TARGET 1", "I +2", "CLEANUP 1"]
@@ -346,7 +481,11 @@ def test_long_setter_shows_progress_and_ends_at_a_stop_an_error_a_trip_and_a_res
     lab.set("hall/door/opened", 1)
     until(lambda: line.values["SWEEP"] == 0, "the safe value is reached in steps")
     until(lambda: "CLEANUP 1" in line.writes, "the other setter has cleaned up")
-    steps = [float(write.split()[1]) for write in line.writes[line.writes.index("HALT 1") :] if write.startswith("SWEEP")]
+    steps = [
+        float(write.split()[1])
+        for write in line.writes[line.writes.index("HALT 1") :]
+        if write.startswith("SWEEP")
+    ]
     assert steps == sorted(steps, reverse=True) and len(steps) > 2
 
 
@@ -363,7 +502,9 @@ def test_long_setter_cleans_up_after_a_trip_within_a_step(stack, tmp_path, env, 
 
     link = link_to(stack, line := SlowLine(), kind)
     stack.callback(has_tripped.set)
-    text = add_device(add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", "Magnet", link) + interlock("hall/m/field")
+    text = add_device(
+        add_device(HEAD, CODE, "door", "Door", "own"), CODE, "m", "Magnet", link
+    ) + interlock("hall/m/field")
     site, lab = start(stack, tmp_path, env, text)
     good(lab, "hall/m/volts")
     wait_for_interlock(site)
@@ -379,8 +520,12 @@ def test_long_setter_cleans_up_after_a_trip_within_a_step(stack, tmp_path, env, 
 
 
 def test_long_setter_cleans_up_when_an_edit_gives_its_segment_a_new_epoch(stack, tmp_path, env):
-    text = add_device(HEAD + "[segments.yard]\n", CODE, "m", "Magnet", link_to(stack, line := Line(), "tcp"))
-    with_hosted = functools.partial(add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}")
+    text = add_device(
+        HEAD + "[segments.yard]\n", CODE, "m", "Magnet", link_to(stack, line := Line(), "tcp")
+    )
+    with_hosted = functools.partial(
+        add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
+    )
     site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
     pid = good(lab, "hall/m/pid")
     lab.set("hall/m/field", 5, wait="written")
@@ -399,14 +544,23 @@ def test_long_setter_cleans_up_when_the_epoch_changes_during_an_on_method(stack,
                 has_new_epoch.wait()
             return super().answer(sent)
 
-    text = add_device(HEAD + "[segments.yard]\n", CODE, "m", "WatchingMagnet", link_to(stack, line := SlowLine(), "tcp"))
+    text = add_device(
+        HEAD + "[segments.yard]\n",
+        CODE,
+        "m",
+        "WatchingMagnet",
+        link_to(stack, line := SlowLine(), "tcp"),
+    )
     stack.callback(has_new_epoch.set)
     text = add_device(text, CODE, "door", "Door", "own", segment="yard")
-    with_hosted = functools.partial(add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}")
+    with_hosted = functools.partial(
+        add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
+    )
     site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
     pid = good(lab, "hall/m/pid")
     good(lab, "yard/door/opened")
-    # The driver starts the setter itself, so no open command delays the end of the bus until it has reconnected.
+    # The driver starts the setter itself, so no open command delays the end of the bus until it has
+    # reconnected.
     lab.set("yard/door/opened", 1)
     until(lambda: line.writes, "the setter has started")
     lab.set("yard/door/opened", 2)
@@ -419,16 +573,24 @@ def test_long_setter_cleans_up_when_the_epoch_changes_during_an_on_method(stack,
 
 @pytest.mark.parametrize("kind", ["tcp", "serial"])
 def test_history_has_the_value_that_close_pushes(stack, tmp_path, env, kind):
-    text = add_device(HEAD + "[segments.yard]\n", CODE, "s", "ClosingSupply", link_to(stack, Line(), kind))
-    with_hosted = functools.partial(add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}")
+    text = add_device(
+        HEAD + "[segments.yard]\n", CODE, "s", "ClosingSupply", link_to(stack, Line(), kind)
+    )
+    with_hosted = functools.partial(
+        add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
+    )
     site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
     pid = good(lab, "hall/s/pid")
     site.apply(with_hosted(segment="hall"))
     good(lab, "hall/s/pid", lambda new: new != pid)
-    until(lambda: "12345" in site.cli("history", "hall/s/last", "--json"), "the history has the value")
+    until(
+        lambda: "12345" in site.cli("history", "hall/s/last", "--json"), "the history has the value"
+    )
 
 
-def test_history_shows_that_a_device_is_not_read_while_a_slow_one_delays_the_stop(stack, tmp_path, env):
+def test_history_shows_that_a_device_is_not_read_while_a_slow_one_delays_the_stop(
+    stack, tmp_path, env
+):
     is_armed, is_in_poll, may_answer = threading.Event(), threading.Event(), threading.Event()
 
     class SlowLine(Line):
@@ -439,21 +601,29 @@ def test_history_shows_that_a_device_is_not_read_while_a_slow_one_delays_the_sto
                 self.values["V"] = 1
             return super().answer(sent)
 
-    text = add_device(HEAD + "[segments.yard]\n", CODE, "slow", "Supply", link_to(stack, SlowLine(), "tcp"))
+    text = add_device(
+        HEAD + "[segments.yard]\n", CODE, "slow", "Supply", link_to(stack, SlowLine(), "tcp")
+    )
     stack.callback(may_answer.set)
     text = add_device(text, CODE, "door", "Door", "own")
-    with_hosted = functools.partial(add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}")
+    with_hosted = functools.partial(
+        add_device, text, CODE, "hosted", "Door", f"host://127.0.0.1:{free_port()}"
+    )
     site, lab = start(stack, tmp_path, env, with_hosted(segment="yard"))
     pid = good(lab, "hall/slow/pid")
     good(lab, "hall/door/opened")
     is_armed.set()
     until(is_in_poll.is_set, "a poll waits for the instrument")
     site.apply(with_hosted(segment="hall"))
-    # A reading shortly before the stop's limit of 2 s extends the segment's recording, so no gap covers the door's pause.
+    # A reading shortly before the stop's limit of 2 s extends the segment's recording, so no gap
+    # covers the door's pause.
     time.sleep(1.8)
     may_answer.set()
     good(lab, "hall/slow/pid", lambda new: new != pid)
-    until(lambda: "not_owned" in site.cli("history", "hall/door/opened", "--json"), "the history marks the pause")
+    until(
+        lambda: "not_owned" in site.cli("history", "hall/door/opened", "--json"),
+        "the history marks the pause",
+    )
 
 
 def test_blocking_setter_pauses_only_where_no_response_is_outstanding(stack, tmp_path):
@@ -475,14 +645,18 @@ class Slow(Driver):
 """
     write_project(tmp_path / "pausing", [], {"pausing.py": source})
     line = Line(V=12)
-    bench = stack.enter_context(Bench(tmp_path / "pausing", link=link_to(stack, line, "tcp"), timeout=20))
+    bench = stack.enter_context(
+        Bench(tmp_path / "pausing", link=link_to(stack, line, "tcp"), timeout=20)
+    )
     with pytest.raises(OSError, match="exceeded its timeout of 1s"):
         bench.write("level", 1)
     assert line.writes == ["COPY 12"]
 
 
 def test_long_setter_cleans_up_once_a_broken_link_works_again(stack):
-    bench = stack.enter_context(Bench(CODE.folder, "Magnet", link=link_to(stack, line := Line(), "tcp"), timeout=20))
+    bench = stack.enter_context(
+        Bench(CODE.folder, "Magnet", link=link_to(stack, line := Line(), "tcp"), timeout=20)
+    )
     bench.open()
     bench._call(20, write={"tag": "field", "value": {"number": 1}})
     bench.cut()
@@ -494,9 +668,17 @@ def test_long_setter_cleans_up_once_a_broken_link_works_again(stack):
 
 
 def test_bench_names_open_timeout_when_open_hangs(tmp_path):
-    source = "import time\nfrom labkeeper.driver import *\nclass A(Driver):\n    open_timeout = '1ms'\n    x = Pushed(int)\n"
-    write_project(tmp_path / "hanging", [], {"hanging.py": source + "    def open(self): time.sleep(3000)\n"})
-    with Bench(tmp_path / "hanging", link="own", timeout=600) as bench, pytest.raises(Crashed, match="open_timeout"):
+    source = (
+        "import time\nfrom labkeeper.driver import *\nclass A(Driver):\n    open_timeout = '1ms'\n"
+        "    x = Pushed(int)\n"
+    )
+    write_project(
+        tmp_path / "hanging", [], {"hanging.py": source + "    def open(self): time.sleep(3000)\n"}
+    )
+    with (
+        Bench(tmp_path / "hanging", link="own", timeout=600) as bench,
+        pytest.raises(Crashed, match="open_timeout"),
+    ):
         bench.open()
 
 
@@ -514,7 +696,11 @@ def test_long_setter_needs_a_timeout_and_a_stop_action():
             def halt(self): ...
 
     define("1h", stop="halt")
-    for timeout, keys, remedy in ((None, {}, "time limit"), ("1h", {}, "add stop="), ("2h", {"stop": "halt"}, "at most 1h")):
+    for timeout, keys, remedy in (
+        (None, {}, "time limit"),
+        ("1h", {}, "add stop="),
+        ("2h", {"stop": "halt"}, "at most 1h"),
+    ):
         with pytest.raises(TypeError, match=remedy):
             define(timeout, **keys)
 
@@ -540,12 +726,28 @@ class PausingCoil(Coil):
 """)
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
-    assert "a stop fails until" in " ".join(wrap("pymeasure:coils.Coil", tmp_path / "plain_coil", None, ["field"], [], {}, ""))
-    notes = wrap("pymeasure:coils.PausingCoil", tmp_path / "pausing_coil", None, ["field", "rate"], [], {}, "")
+    assert "a stop fails until" in " ".join(
+        wrap("pymeasure:coils.Coil", tmp_path / "plain_coil", None, ["field"], [], {}, "")
+    )
+    notes = wrap(
+        "pymeasure:coils.PausingCoil",
+        tmp_path / "pausing_coil",
+        None,
+        ["field", "rate"],
+        [],
+        {},
+        "",
+    )
     assert [note for note in notes if "waits" in note] == [
-        "the setter of field waits for the instrument, so it may take 1h; check that pause() halts the instrument, because a stop calls it"
+        (
+            "the setter of field waits for the instrument, so it may take 1h; check that pause() "
+            "halts the instrument, because a stop calls it"
+        )
     ]
-    with serving(Line) as server, Bench(tmp_path / "pausing_coil", link=server.address, timeout=20) as bench:
+    with (
+        serving(Line) as server,
+        Bench(tmp_path / "pausing_coil", link=server.address, timeout=20) as bench,
+    ):
         bench.write("field", 2)
         bench.run("stop_field")
         assert (bench.read("field"), server.twin.writes) == (2, ["FIELD 2.0", "PAUSE 1"])

@@ -17,10 +17,21 @@ from labkeeper.driver._twin import host_port
 from labkeeper.driver.bench import Bench, Crashed
 
 ON = {"tag": "on", "value": {"boolean": True}}
-HELLO = {"protocol": 1, "device": "d", "digest": "0", "class_name": "C", "link": "l", "settings": {"s": {"integer": 1}}, "timeout_ms": 9}
+HELLO = {
+    "protocol": 1,
+    "device": "d",
+    "digest": "0",
+    "class_name": "C",
+    "link": "l",
+    "settings": {"s": {"integer": 1}},
+    "timeout_ms": 9,
+}
 GOLDEN = [
     (pb.ToDriver(hello=HELLO), "0a19 0801 120164 1a0130 220143 2a016c 32070a017312021002 3809"),
-    (pb.ToDriver(hello={"endpoint": "e", "token": "t", "authority": "a"}), "0a09 420165 4a0174 520161"),
+    (
+        pb.ToDriver(hello={"endpoint": "e", "token": "t", "authority": "a"}),
+        "0a09 420165 4a0174 520161",
+    ),
     (pb.ToDriver(describe=True), "1001"),
     (pb.ToDriver(open=True), "1801"),
     (pb.ToDriver(read="on"), "22026f6e"),
@@ -31,7 +42,10 @@ GOLDEN = [
     (pb.ToDriver(received=b""), "4a00"),
     (pb.ToDriver(failure={"kind": "TIMEOUT", "message": "m"}), "5205 0801 12016d"),
     (pb.FromDriver(hello=1), "0801"),
-    (pb.FromDriver(description={"read": ["a"], "pushed": ["b"], "written": ["c"], "run": ["d"]}), "120c 0a0161 120162 1a0163 220164"),
+    (
+        pb.FromDriver(description={"read": ["a"], "pushed": ["b"], "written": ["c"], "run": ["d"]}),
+        "120c 0a0161 120162 1a0163 220164",
+    ),
     (pb.FromDriver(done={"integer": -3}), "1a02 1005"),
     (pb.FromDriver(failure={"kind": "REFUSED"}), "2202 0802"),
     (pb.FromDriver(send={"data": b"x", "afresh": True}), "2a05 0a0178 1001"),
@@ -119,7 +133,10 @@ def test_process_survives_an_expected_error_but_not_a_bug():
         assert bench.read("pid") != first
         bench.run("do", "hold 2")
         assert bench.longest_silence > 1
-    with Bench(RIG.folder, "Valve", settings={"cabel": 1}) as bench, pytest.raises(ConfigError, match=r"cabel.*settings"):
+    with (
+        Bench(RIG.folder, "Valve", settings={"cabel": 1}) as bench,
+        pytest.raises(ConfigError, match=r"cabel.*settings"),
+    ):
         bench.open()
 
 
@@ -142,7 +159,10 @@ def test_lease_expiry_kills_a_process_holding_the_gil_and_its_children():
 
 @contextlib.contextmanager
 def connected(link, epoch, segment="hall"):
-    with socket.create_connection(host_port(link.removeprefix("host://")), 60) as node, node.makefile("rwb") as file:
+    with (
+        socket.create_connection(host_port(link.removeprefix("host://")), 60) as node,
+        node.makefile("rwb") as file,
+    ):
         node.sendall(f"LABKEEPER-GATE/1 segment={segment} epoch={epoch} node=a\n".encode())
         port = Port(file, file)
 
@@ -156,7 +176,10 @@ def connected(link, epoch, segment="hall"):
 
 
 def test_host_serves_only_the_newest_epoch_even_after_a_restart(tmp_path):
-    hello, state = {"protocol": 1, "class_name": "Valve", "digest": RIG.digest()}, tmp_path / "state"
+    hello, state = (
+        {"protocol": 1, "class_name": "Valve", "digest": RIG.digest()},
+        tmp_path / "state",
+    )
     with recorder() as instrument:
         with hosted(instrument, state) as link, connected(link, 7) as (_, exchange):
             for invalid in ({"class_name": "Gauge"}, {"digest": "0" * 32}):
@@ -167,8 +190,22 @@ def test_host_serves_only_the_newest_epoch_even_after_a_restart(tmp_path):
             with connected(link, 8) as (response, _):
                 assert (response, state_of(previous)) == (b"OK\n", "Z")
         with hosted(instrument, state) as link:
-            for handshake, refusal in [((7,), b"STALE epoch=8\n"), ((9, "yard"), b"DOWN this host"), (("x",), b"")]:
+            for handshake, refusal in [
+                ((7,), b"STALE epoch=8\n"),
+                ((9, "yard"), b"DOWN this host"),
+                (("x",), b""),
+            ]:
                 with connected(link, *handshake) as (response, _):
                     assert response[:14] == refusal
     state.write_text("somebody's notes")
-    assert "not a host's state" in tool("host", RIG.folder, "--class", "Valve", "--listen", "127.0.0.1:0", "--state", state, status=2)
+    assert "not a host's state" in tool(
+        "host",
+        RIG.folder,
+        "--class",
+        "Valve",
+        "--listen",
+        "127.0.0.1:0",
+        "--state",
+        state,
+        status=2,
+    )

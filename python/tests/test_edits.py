@@ -60,13 +60,23 @@ class Gateway(socketserver.ThreadingTCPServer):
     def respond(self, request: bytes) -> bytes:
         unit, function, first, count = struct.unpack(">BBHH", request[:6])
         if function == 3:
-            return struct.pack(f">BBB{count}H", unit, 3, 2 * count, *(self.values[unit, first + n] for n in range(count)))
+            return struct.pack(
+                f">BBB{count}H",
+                unit,
+                3,
+                2 * count,
+                *(self.values[unit, first + n] for n in range(count)),
+            )
         self.values[unit, first] = int.from_bytes(request[-2:])
         self.writes[unit, first].append(self.values[unit, first])
         return request[:6]
 
     def site_toml(self, devices: str) -> str:
-        return HEAD + "[segments.yard]\n" + devices.replace("GATEWAY", f"127.0.0.1:{self.server_address[1]}")
+        return (
+            HEAD
+            + "[segments.yard]\n"
+            + devices.replace("GATEWAY", f"127.0.0.1:{self.server_address[1]}")
+        )
 
 
 class Connection(socketserver.StreamRequestHandler):
@@ -90,7 +100,9 @@ class Connection(socketserver.StreamRequestHandler):
 
 class Hall(Site):
     def __init__(self, directory: Path, gateway: Gateway, nodes: int) -> None:
-        super().__init__(directory, gateway.site_toml(OVEN + GAUGE), nodes=nodes, node_toml=LONG_LEASE)
+        super().__init__(
+            directory, gateway.site_toml(OVEN + GAUGE), nodes=nodes, node_toml=LONG_LEASE
+        )
         self.gateway, self.draft = gateway, directory / "draft.toml"
 
     def edit(self, devices: str) -> dict[str, str]:
@@ -104,7 +116,10 @@ class Hall(Site):
 def hall(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Hall]:
     with Gateway() as gateway:
         threading.Thread(target=gateway.serve_forever, args=[0.05], daemon=True).start()
-        with Hall(tmp_path, gateway, getattr(request, "param", 1)) as hall, settled(hall) as hall.lab:
+        with (
+            Hall(tmp_path, gateway, getattr(request, "param", 1)) as hall,
+            settled(hall) as hall.lab,
+        ):
             yield hall
         gateway.shutdown()
 
@@ -130,10 +145,15 @@ def test_edits_of_a_neighbour_and_of_interlocks_leave_a_device_alone(hall: Hall)
     sent = list(steps)
     assert sent == sorted(sent)
     assert all(unit == 1 for unit, _ in gateway.writes)
-    until(lambda: lab.history("hall/oven/ramp").to_pandas().value.max() > sent[-1], "the history continues")
+    until(
+        lambda: lab.history("hall/oven/ramp").to_pandas().value.max() > sent[-1],
+        "the history continues",
+    )
     values = lab.history("hall/oven/ramp").to_pandas().value.reset_index(drop=True)
     # A gap or a bad sample would be NaN.
-    assert values.loc[values.first_valid_index() : values.last_valid_index()].is_monotonic_increasing
+    assert values.loc[
+        values.first_valid_index() : values.last_valid_index()
+    ].is_monotonic_increasing
     assert values.min() == 0
 
 
@@ -144,7 +164,10 @@ def test_changed_device_gets_its_takeover_policy_and_resumes_its_ramp(hall: Hall
     until(lambda: steps, "the ramp has started")
     assert hall.edit(OVEN.replace("50ms", "70ms")) == {
         "gauge": "it is removed",
-        "oven": "its driver restarts and reconnects; the command for ramp pauses; the takeover policy applies to knob",
+        "oven": (
+            "its driver restarts and reconnects; the command for ramp pauses; the takeover policy "
+            "applies to knob"
+        ),
     }
     until(lambda: gateway.writes[1, KNOB] == [7, 0], "the knob is safe")
     known = len(steps)
@@ -186,13 +209,30 @@ def test_handover_and_clean_stop_close_the_connection_in_order(hall: Hall) -> No
 @pytest.mark.parametrize("hall", [2], indirect=True)
 def test_plan_names_the_devices_of_a_segment_that_gets_another_home(hall: Hall) -> None:
     (standby,) = (name for name, node in hall.nodes.items() if node is not hall.owner("hall"))
-    hall.draft.write_text(hall.text.replace('"off"', '"30s"').replace("[segments.hall]", f'[segments.hall]\nhome = "{standby}"'))
-    expected = [{"device": device, "description": f"it restarts when its segment moves to {standby}"} for device in ("gauge", "oven")]
-    until(lambda: hall.json("site", "plan", hall.draft).get("interruptions") == expected, "the plan names both devices")
+    hall.draft.write_text(
+        hall.text.replace('"off"', '"30s"').replace(
+            "[segments.hall]", f'[segments.hall]\nhome = "{standby}"'
+        )
+    )
+    expected = [
+        {"device": device, "description": f"it restarts when its segment moves to {standby}"}
+        for device in ("gauge", "oven")
+    ]
+    until(
+        lambda: hall.json("site", "plan", hall.draft).get("interruptions") == expected,
+        "the plan names both devices",
+    )
 
 
 def test_plan_says_that_a_removed_device_continues_its_move(hall: Hall) -> None:
-    stage = OVEN.replace('takeover = "safe"', 'verify = { readback = "ramp", tolerance = 0, timeout = "10m" }')
+    stage = OVEN.replace(
+        'takeover = "safe"', 'verify = { readback = "ramp", tolerance = 0, timeout = "10m" }'
+    )
     hall.edit(stage + GAUGE)
     hall.lab.set("hall/oven/knob", 7, wait="written")
-    assert hall.edit(GAUGE) == {"oven": "it is removed; the command for knob is cancelled, and the device continues to its setpoint"}
+    assert hall.edit(GAUGE) == {
+        "oven": (
+            "it is removed; the command for knob is cancelled, and the device continues to its "
+            "setpoint"
+        )
+    }

@@ -1,4 +1,6 @@
-"""Runs every example of the client's docs verbatim against the demo lab. The Qt examples are in test_qt.py."""
+"""Runs every example of the client's docs verbatim against the demo lab. The Qt examples are in
+test_qt.py.
+"""
 
 import re
 import runpy
@@ -16,7 +18,12 @@ def run_page(page, site, monkeypatch, directory):
     monkeypatch.chdir(directory)
     text, namespace = (ROOT / page).read_text(), {}
     for block in re.finditer(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL):
-        exec(compile("\n" * text.count("\n", 0, block.start(1)) + block[1], str(ROOT / page), "exec"), namespace)
+        exec(
+            compile(
+                "\n" * text.count("\n", 0, block.start(1)) + block[1], str(ROOT / page), "exec"
+            ),
+            namespace,
+        )
     return namespace
 
 
@@ -24,10 +31,17 @@ def run_page(page, site, monkeypatch, directory):
     ("page", "printed"),
     [
         ("python/README.md", rf"{WATER} = [\d.]+ degC"),
-        ("docs/start/python.md", "".join(f"furnace/psu-1/voltage = {volts} V\n" for volts in range(1, 6)) + rf"{WATER} = [\d.]+ degC"),
+        (
+            "docs/start/python.md",
+            "".join(f"furnace/psu-1/voltage = {volts} V\n" for volts in range(1, 6))
+            + rf"{WATER} = [\d.]+ degC",
+        ),
         (
             "docs/guides/python.md",
-            r"^1.00 V at .*\n2.00 V at .*\n3.00 V at .*degC good.*\nverified\n.*cooldown 42.*bad:gap.*Update of 1 tags",
+            (
+                r"^1.00 V at .*\n2.00 V at .*\n3.00 V at .*degC good.*\nverified\n"
+                r".*cooldown 42.*bad:gap.*Update of 1 tags"
+            ),
         ),
         ("docs/guides/bluesky.md", r"3\.000 \| +3\.000"),
         ("docs/guides/screens.md", r"revision \d+ by "),
@@ -49,7 +63,9 @@ def test_a_celery_task_that_is_retried_turns_the_wheel_once(site, lab, monkeypat
     monkeypatch.setenv("CELERY_BROKER_URL", "memory://")
     monkeypatch.setenv("CELERY_RESULT_BACKEND", "cache+memory://")
     tasks = runpy.run_path(str(ROOT / "python/examples/celery_tasks.py"), run_name="celery_tasks")
-    tasks["app"].conf.update(broker_transport_options={"polling_interval": 0.05}, worker_hijack_root_logger=False)
+    tasks["app"].conf.update(
+        broker_transport_options={"polling_interval": 0.05}, worker_hijack_root_logger=False
+    )
     until(lambda: lab.history(WATER).to_pandas().value.count(), "something is recorded")
     before, run, outcomes = site.steps("wheel-1"), tasks["lab"].run, []
 
@@ -60,8 +76,11 @@ def test_a_celery_task_that_is_retried_turns_the_wheel_once(site, lab, monkeypat
         return outcomes[-1]
 
     tasks["lab"].run = run_and_lose_the_first_response
-    # The worker leaves its log level on the root logger. Its default would hide warnings from later tests.
-    with start_worker(tasks["app"], loglevel="WARNING", perform_ping_check=False, shutdown_timeout=60):
+    # The worker leaves its log level on the root logger. Its default would hide warnings from later
+    # tests.
+    with start_worker(
+        tasks["app"], loglevel="WARNING", perform_ping_check=False, shutdown_timeout=60
+    ):
         assert tasks["next_sample"].delay(7).get(60, interval=0.05) == outcomes[0].id
         assert 5 < tasks["highest"].delay(WATER).get(60, interval=0.05) < 40
     assert (len(outcomes), site.steps("wheel-1")) == (2, before + 1)

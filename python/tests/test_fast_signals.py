@@ -41,7 +41,11 @@ def test_each_sample_is_sent_in_order_or_counted(extra_credit):
                     received += [value for _, columns in batch.blocks for value in columns[name]]
             assert sum(map(len, sent.values())) <= credit, seed
         for name, received in sent.items():
-            assert (received, received[-1], len(received) + dropped[name]) == (sorted(set(received)), added - 1, added), seed
+            assert (received, received[-1], len(received) + dropped[name]) == (
+                sorted(set(received)),
+                added - 1,
+                added,
+            ), seed
 
 
 def test_block_is_checked_and_converted():
@@ -60,11 +64,17 @@ def test_block_is_checked_and_converted():
             meter.push_block(times, values)
     meter.push_block(np.array([now - 0.5, now]), {"volts": np.array([1, 2]), "code": [None, 3]})
     [((first, last), columns)] = blocks
-    assert (last - first, repr(columns)) == (pytest.approx(0.5), "{'volts': [1.0, 2.0], 'code': [None, 3]}")
+    assert (last - first, repr(columns)) == (
+        pytest.approx(0.5),
+        "{'volts': [1.0, 2.0], 'code': [None, 3]}",
+    )
 
 
 def test_blocks_of_fifty_tags_are_recorded_completely(tmp_path):
-    with site_with_driver(tmp_path, DIGITIZER, 1, LONG_LEASE) as site, labkeeper.connect(site.endpoints, timeout=60) as lab:
+    with (
+        site_with_driver(tmp_path, DIGITIZER, 1, LONG_LEASE) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
         acquire(lab, 1_500)
         assert missing_samples(lab, 1_500) == 0
         assert not [gap for gap in lab.history("hall/daq/*").gaps if gap.reason == "overload"]
@@ -76,7 +86,10 @@ def test_guide_records_every_sample_of_a_faster_signal(tmp_path, monkeypatch, ca
     (code := tmp_path / "daq").mkdir()
     (code / "pyproject.toml").write_text('[project]\nname = "daq"\nversion = "1.0.0"\n')
     (code / "daq.py").write_text(driver)
-    with site_with_driver(tmp_path, code, 1, LONG_LEASE) as site, labkeeper.connect(site.endpoints, timeout=60) as lab:
+    with (
+        site_with_driver(tmp_path, code, 1, LONG_LEASE) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
         good(lab, "hall/daq/highest")
         monkeypatch.setenv("LABKEEPER_ENDPOINTS", site.endpoints)
         monkeypatch.chdir(tmp_path)

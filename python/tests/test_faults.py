@@ -7,7 +7,11 @@ import labkeeper
 
 
 def test_no_command_is_lost_or_duplicated_during_node_faults(tmp_path):
-    assert faults.run_faults(tmp_path, minutes=0, timeout=60).faults_injected == {"killed": 1, "frozen": 1, "cut off": 1}
+    assert faults.run_faults(tmp_path, minutes=0, timeout=60).faults_injected == {
+        "killed": 1,
+        "frozen": 1,
+        "cut off": 1,
+    }
 
 
 def test_reader_with_one_endpoint_switches_away_from_a_partitioned_node(three):

@@ -33,23 +33,42 @@ class OneBehind(socketserver.StreamRequestHandler):
                 self.server.lines.append(line)
                 if line.endswith(b"?"):
                     self.wfile.write(self.server.previous)
-                    self.server.previous = {b"ID?": self.server.identity, b"SYST:ERR?": b'+0,"No error"\n'}.get(line, b"50\n")
+                    self.server.previous = {
+                        b"ID?": self.server.identity,
+                        b"SYST:ERR?": b'+0,"No error"\n',
+                    }.get(line, b"50\n")
 
 
 @pytest.fixture
 def heater():
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), OneBehind) as server:
-        server.lines, server.identity, server.previous, server.keeps_response = [], b"OTHER\n", b"50\n", False
+        server.lines, server.identity, server.previous, server.keeps_response = (
+            [],
+            b"OTHER\n",
+            b"50\n",
+            False,
+        )
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield server
         server.shutdown()
 
 
-def test_instrument_that_is_one_response_behind_gets_its_safe_value_if_it_is_the_right_one(heater, tmp_path):
-    with Site(tmp_path, HEAD + SITE.replace("PORT", str(heater.server_address[1])), nodes=1, node_toml=LONG_LEASE) as site:
+def test_instrument_that_is_one_response_behind_gets_its_safe_value_if_it_is_the_right_one(
+    heater, tmp_path
+):
+    with Site(
+        tmp_path,
+        HEAD + SITE.replace("PORT", str(heater.server_address[1])),
+        nodes=1,
+        node_toml=LONG_LEASE,
+    ) as site:
 
         def is_alarmed():
-            return any(alarm["active"] for alarm in site.json("alarms")["alarms"] if alarm["alarm"] == "system/not-safe/heater")
+            return any(
+                alarm["active"]
+                for alarm in site.json("alarms")["alarms"]
+                if alarm["alarm"] == "system/not-safe/heater"
+            )
 
         until(lambda: is_alarmed() and len(heater.lines) > 4, "the wrong instrument has been tried")
         assert set(heater.lines) == {b"ID?"}
@@ -58,7 +77,9 @@ def test_instrument_that_is_one_response_behind_gets_its_safe_value_if_it_is_the
         assert is_alarmed()
 
 
-def test_scpi_instrument_that_stays_one_response_behind_across_connections_gets_its_safe_value(heater, tmp_path):
+def test_scpi_instrument_that_stays_one_response_behind_across_connections_gets_its_safe_value(
+    heater, tmp_path
+):
     heater.identity, heater.keeps_response = b"ACME\n", True
     text = SITE.replace("PORT", str(heater.server_address[1])).replace('"line"', '"scpi"')
     with Site(tmp_path, HEAD + text, nodes=1, node_toml=LONG_LEASE):

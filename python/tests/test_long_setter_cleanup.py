@@ -1,4 +1,6 @@
-"""Which sends of a long setter pass the write guard after a refusal. The test plays the node, so that it can refuse at an exact send."""
+"""Which sends of a long setter pass the write guard after a refusal. The test plays the node, so
+that it can refuse at an exact send.
+"""
 
 import contextlib
 import signal
@@ -27,7 +29,10 @@ class RecordingLink(Link):
 
     def permission(self, ask):
         is_tripped = "TRIP" in self.sent and ask["write"] and ask["write"]["tag"] == "field"
-        return SimpleNamespace(refusal="tripped" if is_tripped else "" if self.has_lease else "no lease", valid_ns=10**18)
+        return SimpleNamespace(
+            refusal="tripped" if is_tripped else "" if self.has_lease else "no lease",
+            valid_ns=10**18,
+        )
 
 
 @pytest.fixture
@@ -51,7 +56,9 @@ def magnet_with(monkeypatch):
 
         magnet, link = Magnet(), RecordingLink()
         guard = Guard(link.permission, "serial")
-        vars(magnet).update(link=link, _long_setters=LongSetters(Magnet, guard, Interrupts(), lambda: None, print))
+        vars(magnet).update(
+            link=link, _long_setters=LongSetters(Magnet, guard, Interrupts(), lambda: None, print)
+        )
         guard.install(Magnet)
         return magnet
 

@@ -1,4 +1,6 @@
-"""Fresh readings, and reads after a setpoint. The devices are polled so rarely that only a requested read can show a new value."""
+"""Fresh readings, and reads after a setpoint. The devices are polled so rarely that only a
+requested read can show a new value.
+"""
 
 import asyncio
 import json
@@ -30,15 +32,25 @@ tags.level = { register = "holding:0", type = "u16", access = "rw", verify = { r
 tags.output = { register = "input:0", type = "u16", deadband = 1000 }
 tags.monitor = { register = "input:0", type = "u16" }
 tags.blind = { register = "holding:1", type = "u16", access = "w" }
-"""
-SITE = f'[site]\nname = "Sweep"\nfailback = "off"\n[segments.hall]\n[devices.psu]\ntimeout = "20s"{DEVICE}'
+"""  # noqa: E501
+SITE = (
+    '[site]\nname = "Sweep"\nfailback = "off"\n[segments.hall]\n[devices.psu]\n'
+    f'timeout = "20s"{DEVICE}'
+)
 LEVEL, OUTPUT, MONITOR = "hall/psu/level", "hall/psu/output", "hall/psu/monitor"
-RESPONSE = [pb.MeasureTagsResponse(tags=[{"tag": TAG, "sample": {"value": {"number": 7}, "quality": "QUALITY_GOOD"}}])]
+RESPONSE = [
+    pb.MeasureTagsResponse(
+        tags=[{"tag": TAG, "sample": {"value": {"number": 7}, "quality": "QUALITY_GOOD"}}]
+    )
+]
 
 
 def connect(endpoints):
     lab = labkeeper.connect(endpoints, timeout=60)
-    until(lambda: [reading.is_good for reading in lab.get("hall/*/monitor").values()].count(True), "the device is read")
+    until(
+        lambda: [reading.is_good for reading in lab.get("hall/*/monitor").values()].count(True),
+        "the device is read",
+    )
     return lab
 
 
@@ -81,11 +93,18 @@ def test_asyncio_cli_and_http_measure(site, lab):
             return await asyncio.gather(*(client.measure([MONITOR, LEVEL]) for _ in range(8)))
 
     lab.set(LEVEL, 21, wait="verified")
-    assert [good_value(readings[MONITOR]) for readings in asyncio.run(measure_concurrently())] == [21] * 8
+    assert [good_value(readings[MONITOR]) for readings in asyncio.run(measure_concurrently())] == [
+        21
+    ] * 8
     lab.set(LEVEL, 22, wait="verified")
     assert site.json("get", "--fresh", MONITOR)["value"] == 22
     lab.set(LEVEL, 23, wait="verified")
-    _, body = http(site.nodes["lab-a"].http_port, "POST", "/api/v1/tags/measure", json.dumps({"selectors": [MONITOR]}))
+    _, body = http(
+        site.nodes["lab-a"].http_port,
+        "POST",
+        "/api/v1/tags/measure",
+        json.dumps({"selectors": [MONITOR]}),
+    )
     assert json.loads(body)["tags"][0]["sample"]["value"] == {"unsigned": "23"}
 
 
@@ -109,24 +128,43 @@ def test_failed_device_gives_a_bad_reading_without_a_value(site, lab):
 def test_bad_measure_requests_are_refused(site, lab):
     with pytest.raises(labkeeper.Rejected, match="hall/psu/nothing is not a tag"):
         lab.measure([MONITOR, "hall/psu/nothing"])
-    for request, message in [({}, "at least one tag"), ({"selectors": [MONITOR], "waitMsMax": 60_001}, "more than 60000")]:
-        response, body = http(site.nodes["lab-a"].http_port, "POST", "/api/v1/tags/measure", json.dumps(request))
+    for request, message in [
+        ({}, "at least one tag"),
+        ({"selectors": [MONITOR], "waitMsMax": 60_001}, "more than 60000"),
+    ]:
+        response, body = http(
+            site.nodes["lab-a"].http_port, "POST", "/api/v1/tags/measure", json.dumps(request)
+        )
         assert (response.status, message in body.decode()) == (400, True), body
-    result = subprocess.run([PROGRAM, "get", "--fresh", "hall/none/*"], env=site.env, capture_output=True, text=True)
+    result = subprocess.run(
+        [PROGRAM, "get", "--fresh", "hall/none/*"], env=site.env, capture_output=True, text=True
+    )
     assert (result.returncode, "no tag matches" in result.stderr) == (1, True), result.stderr
 
 
 def test_set_and_measure_reads_the_device_after_all_setpoints(site, lab):
     assert good_value(lab.set_and_measure({LEVEL: 41, "hall/psu/blind": 1}, MONITOR)) == 41
-    setpoints = [{"id": str(uuid.uuid4()), "tag": tag, "value": {"unsigned": 42}} for tag in (LEVEL, "hall/psu/blind")]
-    request = json.dumps({"setpoints": setpoints, "waitMsMax": 60_000, "measure": {"selectors": [MONITOR]}})
-    first, retry = (json.loads(http(site.nodes["lab-a"].http_port, "POST", "/api/v1/tags/set-and-measure", request)[1]) for _ in range(2))
+    setpoints = [
+        {"id": str(uuid.uuid4()), "tag": tag, "value": {"unsigned": 42}}
+        for tag in (LEVEL, "hall/psu/blind")
+    ]
+    request = json.dumps(
+        {"setpoints": setpoints, "waitMsMax": 60_000, "measure": {"selectors": [MONITOR]}}
+    )
+    first, retry = (
+        json.loads(
+            http(site.nodes["lab-a"].http_port, "POST", "/api/v1/tags/set-and-measure", request)[1]
+        )
+        for _ in range(2)
+    )
     assert first["measured"]["tags"][0]["sample"]["value"] == {"unsigned": "42"}
     assert first["commands"] == retry["commands"]
 
 
 def test_set_and_measure_says_what_a_failed_call_has_written(lab):
-    with pytest.raises(labkeeper.PartlyWritten, match=f"{LEVEL} was (committed|written|verified)") as refused:
+    with pytest.raises(
+        labkeeper.PartlyWritten, match=f"{LEVEL} was (committed|written|verified)"
+    ) as refused:
         lab.set_and_measure({LEVEL: 43, "hall/psu/blind": -1}, MONITOR)
     assert refused.value.command.tag == "hall/psu/blind"
     with pytest.raises(labkeeper.Rejected):
@@ -153,7 +191,12 @@ def point_response(state, **fields):
 
 
 def test_set_and_measure_sends_identical_bytes_past_old_and_failing_nodes():
-    fake = FakeSite(Refusal(12, "gRPC status 12"), Refusal(14, "no leader"), point_response("VERIFIED", measured=RESPONSE[0]), [])
+    fake = FakeSite(
+        Refusal(12, "gRPC status 12"),
+        Refusal(14, "no leader"),
+        point_response("VERIFIED", measured=RESPONSE[0]),
+        [],
+    )
     assert fake.run(set_and_measure(fake.session, {TAG: 20}, TAG)).value == 7
     requests = [step.request for step in fake.sent if isinstance(step, OpenStream)]
     assert requests == [requests[0]] * 3
@@ -165,7 +208,9 @@ def test_set_and_measure_follows_a_slow_setpoint_before_it_measures():
 
 
 def test_set_and_measure_does_not_hide_its_writes_behind_a_failure():
-    fake = FakeSite(point_response("VERIFIED", measure_error={"code": "LAB4009", "message": "no owner"}), [])
+    fake = FakeSite(
+        point_response("VERIFIED", measure_error={"code": "LAB4009", "message": "no owner"}), []
+    )
     with pytest.raises(labkeeper.PartlyWritten, match="no owner; all setpoints have taken effect"):
         fake.run(set_and_measure(fake.session, {TAG: 20}, TAG))
     fake = FakeSite(FROZEN)
@@ -193,7 +238,11 @@ def test_measure_leaves_a_node_without_a_quorum():
     ("refusal", "error", "message"),
     [
         (Refusal(12, "gRPC status 12"), labkeeper.Rejected, "too old to measure"),
-        (Refusal(14, "not measured in time: no node owns cryo", "LAB4009"), labkeeper.Unreachable, "^[^(]*no node owns cryo"),
+        (
+            Refusal(14, "not measured in time: no node owns cryo", "LAB4009"),
+            labkeeper.Unreachable,
+            "^[^(]*no node owns cryo",
+        ),
     ],
 )
 def test_measure_names_the_cause_of_a_failure(refusal, error, message):
@@ -210,8 +259,13 @@ def test_sweep_has_no_stale_point_while_nodes_fail(tmp_path):
             return lab.set(LEVEL, next(values), wait="verified").value
 
         def get_at(node):
-            _, body = http(node.http_port, "GET", f"/api/v1/tags?selector={LEVEL}&selector={OUTPUT}")
-            return [(tag["sample"]["quality"], int(tag["sample"]["value"]["unsigned"])) for tag in json.loads(body)["tags"]]
+            _, body = http(
+                node.http_port, "GET", f"/api/v1/tags?selector={LEVEL}&selector={OUTPUT}"
+            )
+            return [
+                (tag["sample"]["quality"], int(tag["sample"]["value"]["unsigned"]))
+                for tag in json.loads(body)["tags"]
+            ]
 
         def sweep(nodes):
             for _ in range(5):
@@ -225,7 +279,10 @@ def test_sweep_has_no_stale_point_while_nodes_fail(tmp_path):
             return [node for node in site.nodes.values() if node not in excluded]
 
         def wait_until_good(node):
-            until(lambda: site.json("get", MONITOR, "--endpoint", node.endpoint)["quality"] == "good", f"{node.name} has samples")
+            until(
+                lambda: site.json("get", MONITOR, "--endpoint", node.endpoint)["quality"] == "good",
+                f"{node.name} has samples",
+            )
 
         for node in others():
             wait_until_good(node)
@@ -246,10 +303,19 @@ def test_sweep_has_no_stale_point_while_nodes_fail(tmp_path):
         assert good_value(lab.measure(MONITOR)) == value
         sweep(others(killed))
 
-        # Without a quorum or an owner, a read still returns, and a measurement fails with the cause.
+        # Without a quorum or an owner, a read still returns, and a measurement fails with the
+        # cause.
         owner = site.owner("hall")
         (survivor,) = others(killed, owner)
         owner.kill()
         assert all(quality != "QUALITY_GOOD" for quality, _ in get_at(survivor))
-        response, body = http(survivor.http_port, "POST", "/api/v1/tags/measure", json.dumps({"selectors": [LEVEL], "waitMsMax": 300}))
-        assert (response.status, f"{owner.name}, the owner of hall" in body.decode()) == (503, True), body
+        response, body = http(
+            survivor.http_port,
+            "POST",
+            "/api/v1/tags/measure",
+            json.dumps({"selectors": [LEVEL], "waitMsMax": 300}),
+        )
+        assert (response.status, f"{owner.name}, the owner of hall" in body.decode()) == (
+            503,
+            True,
+        ), body

@@ -1,6 +1,8 @@
-"""Both wheels in an empty environment outside the checkout, which is not activated. No Rust is on the PATH.
+"""Both wheels in an empty environment outside the checkout, which is not activated. No Rust is on
+the PATH.
 
-`make test` packs the debug program and one page as the manual. `make wheel-test` sets $LABKEEPER_WHEELS to the wheels of `make wheel`.
+`make test` packs the debug program and one page as the manual. `make wheel-test` sets
+$LABKEEPER_WHEELS to the wheels of `make wheel`.
 """
 
 import contextlib
@@ -36,9 +38,25 @@ def wheels(tmp_path):
     (tmp_path / "sbom.json").write_text("{}")
     (tmp_path / "manual").mkdir()
     (tmp_path / "manual/index.html").write_text("<h1>Labkeeper manual</h1>")
-    PACKER["pack"](Path(PROGRAM), tmp_path / "sbom.json", tmp_path / "manual", tmp_path / "dist", zipfile.ZIP_STORED)
+    PACKER["pack"](
+        Path(PROGRAM),
+        tmp_path / "sbom.json",
+        tmp_path / "manual",
+        tmp_path / "dist",
+        zipfile.ZIP_STORED,
+    )
     # A build rewrites the generated files in its source tree, which other tests read.
-    run(sys.executable, "-m", "hatchling", "build", "-d", tmp_path / "dist", "-t", "wheel", cwd=copy_checkout(tmp_path) / "python")
+    run(
+        sys.executable,
+        "-m",
+        "hatchling",
+        "build",
+        "-d",
+        tmp_path / "dist",
+        "-t",
+        "wheel",
+        cwd=copy_checkout(tmp_path) / "python",
+    )
     return tmp_path / "dist"
 
 
@@ -50,7 +68,9 @@ def port():
         with contextlib.ExitStack() as reservations:
             try:
                 for other in others:
-                    reservations.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", other))
+                    reservations.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(
+                        ("127.0.0.1", other)
+                    )
             except OSError:
                 continue
             if not any(map(is_listening, others)):
@@ -68,20 +88,47 @@ def test_wheels_lead_to_a_measured_value(wheels, port, tmp_path):
     python, program = tmp_path / "empty/bin/python", tmp_path / "empty/bin/labkeeper"
     wheel = f"{wheels}/labkeeper-{VERSION}-py3-none-any.whl[node]"
     env = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
-    run(sys.executable, "-m", "pip", "--python", python, "install", "--no-compile", "--find-links", wheels, wheel, cwd=tmp_path, env=env)
-    assert "Labkeeper manual" in (tmp_path / "empty/share/doc/labkeeper/html/index.html").read_text()
+    run(
+        sys.executable,
+        "-m",
+        "pip",
+        "--python",
+        python,
+        "install",
+        "--no-compile",
+        "--find-links",
+        wheels,
+        wheel,
+        cwd=tmp_path,
+        env=env,
+    )
+    assert (
+        "Labkeeper manual" in (tmp_path / "empty/share/doc/labkeeper/html/index.html").read_text()
+    )
     options = {"cwd": tmp_path, "env": {"PATH": str(tmp_path / "nothing"), "HOME": str(tmp_path)}}
     assert json.loads(run(program, "--version", "--json", **options))["version"] == VERSION
     run(program, "driver", "new", "oven", **options)
     assert (tmp_path / "oven/oven.py").exists()
 
-    with subprocess.Popen([program, "demo", "--nodes", "1", "--base-port", str(port)], stdin=subprocess.DEVNULL, **options) as demo:
+    with subprocess.Popen(
+        [program, "demo", "--nodes", "1", "--base-port", str(port)],
+        stdin=subprocess.DEVNULL,
+        **options,
+    ) as demo:
         try:
-            script = f"import labkeeper; print(labkeeper.connect('127.0.0.1:{port}', timeout=60).measure('furnace/psu-1/voltage').quality)"
+            script = (
+                f"import labkeeper; print(labkeeper.connect('127.0.0.1:{port}', "
+                "timeout=60).measure('furnace/psu-1/voltage').quality)"
+            )
 
             def is_good():
                 assert demo.poll() is None
-                return subprocess.run([python, "-c", script], capture_output=True, text=True, **options).stdout == "good\n"
+                return (
+                    subprocess.run(
+                        [python, "-c", script], capture_output=True, text=True, **options
+                    ).stdout
+                    == "good\n"
+                )
 
             until(is_good, "the demo has a value")
             print(f"from an empty venv to a measured value: {time.monotonic() - began:.1f} s")
@@ -89,9 +136,15 @@ def test_wheels_lead_to_a_measured_value(wheels, port, tmp_path):
             assert response.status == 200 and b"<script" in page
         finally:
             demo.terminate()
-    plugins = "from importlib.metadata import entry_points; print(*(point.value for point in entry_points(group='pytest11')))"
+    plugins = (
+        "from importlib.metadata import entry_points; print(*(point.value for point in "
+        "entry_points(group='pytest11')))"
+    )
     assert "labkeeper._pytest_site" in run(python, "-c", plugins, **options)
-    found = "from labkeeper.testing import _site; assert _site.DEMO.exists(); print(_site.find_program())"
+    found = (
+        "from labkeeper.testing import _site; assert _site.DEMO.exists(); "
+        "print(_site.find_program())"
+    )
     assert run(python, "-c", found, **options).startswith(str(tmp_path / "empty"))
     follow_the_tutorial(python, program, port, tmp_path / "tutorial", options["env"])
 
@@ -101,23 +154,47 @@ def follow_the_tutorial(python, program, port, folder, env):
     bath_port = free_port()
     page = (ROOT / "docs/start/first-instrument.md").read_text().replace("9999", str(bath_port))
     driver, script, more_methods = re.findall(r"(?s)```python3?\n(.*?)```", page)
-    lewis, dev = (shlex.split(re.search(rf"(?m)^{start} (.*)", page)[1]) for start in ("lewis", r"\$ labkeeper"))
+    lewis, dev = (
+        shlex.split(re.search(rf"(?m)^{start} (.*)", page)[1])
+        for start in ("lewis", r"\$ labkeeper")
+    )
     folder.mkdir()
     (folder / "bath.py").write_text(driver)
     options, output = {"cwd": folder, "env": env}, folder.with_name("dev.log")
 
-    with running(ROOT / "tests/.venv/bin/python", "-m", "lewis", *lewis, stderr=subprocess.DEVNULL), output.open("w") as log:
+    with (
+        running(ROOT / "tests/.venv/bin/python", "-m", "lewis", *lewis, stderr=subprocess.DEVNULL),
+        output.open("w") as log,
+    ):
         until(lambda: is_listening(bath_port), "lewis listens")
         with running(program, *dev, "--port", port, stdout=log, stderr=log, **options) as process:
-            until(lambda: process.poll() is not None or "temperature = 24 degC" in output.read_text(), "the first value is printed")
-            plot = re.search(r"live plot: http://127.0.0.1:(\d+)(/trends\?of=([\w/]+).*)", output.read_text())
+            until(
+                lambda: process.poll() is not None or "temperature = 24 degC" in output.read_text(),
+                "the first value is printed",
+            )
+            plot = re.search(
+                r"live plot: http://127.0.0.1:(\d+)(/trends\?of=([\w/]+).*)", output.read_text()
+            )
             assert plot, output.read_text()
             assert plot[2] in page and b"<script" in http(int(plot[1]), "GET", plot[2])[1]
-            until(lambda: ",24,degC,,,good" in run(program, "history", plot[3], "--csv", **options), "the plot's tag is recorded")
+            until(
+                lambda: ",24,degC,,,good" in run(program, "history", plot[3], "--csv", **options),
+                "the plot's tag is recorded",
+            )
             assert run(python, "-c", script, **options) == "bench/bath/temperature = 24 degC\n"
             (folder / "bath.py").write_text(f"{driver}\n{more_methods}")
             until(lambda: "circulating = " in output.read_text(), "the saved file is loaded")
-            run(program, "set", "bench/bath/circulating", "true", "--wait", "verified", "--timeout", "30s", **options)
+            run(
+                program,
+                "set",
+                "bench/bath/circulating",
+                "true",
+                "--wait",
+                "verified",
+                "--timeout",
+                "30s",
+                **options,
+            )
             process.terminate()
             assert process.wait() == 0, output.read_text()
         with socket.create_connection(("127.0.0.1", bath_port)) as bath:
@@ -126,13 +203,17 @@ def follow_the_tutorial(python, program, port, folder, env):
 
 
 def test_extra_pins_the_version_of_the_package():
-    extras = tomllib.loads((ROOT / "python/pyproject.toml").read_text())["project"]["optional-dependencies"]
+    extras = tomllib.loads((ROOT / "python/pyproject.toml").read_text())["project"][
+        "optional-dependencies"
+    ]
     assert extras["node"] == [f"labkeeper-node=={VERSION}"]
 
 
 def test_tag_names_the_newest_glibc_symbol_and_other_libraries_are_refused():
     platform_tag = PACKER["platform_tag"]
-    headers = "NEEDED libc.so.6\nNEEDED ld-linux-aarch64.so.1\n GLIBC_2.9\n GLIBC_2.34\n GLIBC_2.2.5\n"
+    headers = (
+        "NEEDED libc.so.6\nNEEDED ld-linux-aarch64.so.1\n GLIBC_2.9\n GLIBC_2.34\n GLIBC_2.2.5\n"
+    )
     assert platform_tag(headers, "aarch64-unknown-linux-gnu") == "manylinux_2_34_aarch64"
     with pytest.raises(SystemExit, match=r"libssl\.so\.3"):
         platform_tag(headers + "NEEDED libssl.so.3", "x86_64-unknown-linux-gnu")

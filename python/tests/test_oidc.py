@@ -1,4 +1,6 @@
-"""OpenID Connect across a restart, a key rotation and a restore. The browser tests have the logins at a real provider."""
+"""OpenID Connect across a restart, a key rotation and a restore. The browser tests have the logins
+at a real provider.
+"""
 
 import contextlib
 import json
@@ -23,7 +25,13 @@ class Discovery(BaseHTTPRequestHandler):
         issuer = f"http://{self.headers['host']}"
         self.send_response(200)
         self.end_headers()
-        self.wfile.write(json.dumps(dict.fromkeys(["issuer", "authorization_endpoint", "token_endpoint", "jwks_uri"], issuer)).encode())
+        self.wfile.write(
+            json.dumps(
+                dict.fromkeys(
+                    ["issuer", "authorization_endpoint", "token_endpoint", "jwks_uri"], issuer
+                )
+            ).encode()
+        )
 
 
 @pytest.fixture
@@ -35,23 +43,46 @@ def issuer():
 
 
 def run(command, env, typed=""):
-    return subprocess.run(command, env=env, input=typed, capture_output=True, text=True, timeout=DEADLINE_S)
+    return subprocess.run(
+        command, env=env, input=typed, capture_output=True, text=True, timeout=DEADLINE_S
+    )
 
 
 def test_login_outlasts_its_node_and_a_restore_names_the_lost_secret(issuer, tmp_path):
-    with Site(tmp_path, HEAD, nodes=1, node_toml=LONG_LEASE, closed=True) as site, contextlib.ExitStack() as stack:
-        node, set_provider = site.nodes["lab-a"], [PROGRAM, "oidc", "set", issuer, "--client-id", "lab"]
+    with (
+        Site(tmp_path, HEAD, nodes=1, node_toml=LONG_LEASE, closed=True) as site,
+        contextlib.ExitStack() as stack,
+    ):
+        node, set_provider = (
+            site.nodes["lab-a"],
+            [PROGRAM, "oidc", "set", issuer, "--client-id", "lab"],
+        )
         run(set_provider, site.env, "a secret").check_returncode()
         run([PROGRAM, "user", "add", "bob", "viewer"], site.env, PASSWORD).check_returncode()
-        options, logins = ["login", "--browser", "--fingerprint", site.json("whoami")["fingerprint"]], {}
+        options, logins = (
+            ["login", "--browser", "--fingerprint", site.json("whoami")["fingerprint"]],
+            {},
+        )
         for name, program in [("cli", [PROGRAM]), ("python", PYTHON)]:
-            env, log = site.env | {"LABKEEPER_CREDENTIALS": str(tmp_path / f"{name}.toml")}, tmp_path / f"{name}.log"
+            env, log = (
+                site.env | {"LABKEEPER_CREDENTIALS": str(tmp_path / f"{name}.toml")},
+                tmp_path / f"{name}.log",
+            )
             with log.open("w") as output:
-                logins[log] = stack.enter_context(running(*program, *options, env=env, stdout=output, stderr=output))
+                logins[log] = stack.enter_context(
+                    running(*program, *options, env=env, stdout=output, stderr=output)
+                )
 
         def await_output(text):
-            until(lambda: all(text in log.read_text() or login.poll() for log, login in logins.items()), f"both have printed {text!r}")
-            assert all(text in log.read_text() for log in logins), [log.read_text() for log in logins]
+            until(
+                lambda: all(
+                    text in log.read_text() or login.poll() for log, login in logins.items()
+                ),
+                f"both have printed {text!r}",
+            )
+            assert all(text in log.read_text() for log in logins), [
+                log.read_text() for log in logins
+            ]
 
         await_output("waiting for up to")
         node.kill()
@@ -61,7 +92,11 @@ def test_login_outlasts_its_node_and_a_restore_names_the_lost_secret(issuer, tmp
         contact = find_node([node.endpoint])
         session = contact.call("AccessService/Login", {"name": "bob", "password": PASSWORD}).token
         for log, login in logins.items():
-            contact.call("OidcService/ApproveBrowserLogin", {"code": log.read_text().splitlines()[0].split()[-1]}, session)
+            contact.call(
+                "OidcService/ApproveBrowserLogin",
+                {"code": log.read_text().splitlines()[0].split()[-1]},
+                session,
+            )
             assert login.wait(DEADLINE_S) == 0 and "logged in as bob" in log.read_text()
 
         site.cli("cluster", "rekey")
@@ -74,6 +109,12 @@ def test_login_outlasts_its_node_and_a_restore_names_the_lost_secret(issuer, tmp
         # The first restore has replaced the keys in the data directory.
         assert "are not those of the backup" in restore(site, tmp_path / "site.lkb", "--keys")
         set_provider += ["--endpoint", node.data / "admin.sock"]
-        until(lambda: run([PROGRAM, "oidc", *set_provider[-2:]], site.env).returncode == 0, "admin.sock is open")
-        assert "cannot decrypt the stored one" in run([*set_provider, "--keep-secret"], site.env).stderr
+        until(
+            lambda: run([PROGRAM, "oidc", *set_provider[-2:]], site.env).returncode == 0,
+            "admin.sock is open",
+        )
+        assert (
+            "cannot decrypt the stored one"
+            in run([*set_provider, "--keep-secret"], site.env).stderr
+        )
         run(set_provider, site.env, "a secret").check_returncode()

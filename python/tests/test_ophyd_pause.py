@@ -1,4 +1,6 @@
-"""Pauses and resumes Bluesky plans whose moves go to a stand-in. test_ophyd.py has the tests with a real node."""
+"""Pauses and resumes Bluesky plans whose moves go to a stand-in. test_ophyd.py has the tests with a
+real node.
+"""
 
 import asyncio
 
@@ -13,7 +15,9 @@ from labkeeper.ophyd import _backends, _move, signal_w
 
 @pytest.fixture
 def sent(monkeypatch):
-    """The setpoints. The first one moves until it is stopped. Later ones arrive at once, or are refused if they are negative."""
+    """The setpoints. The first one moves until it is stopped. Later ones arrive at once, or are
+    refused if they are negative.
+    """
     values = []
 
     class Move:

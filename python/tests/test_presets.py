@@ -1,4 +1,6 @@
-"""Tests presets from Python and from the CLI: the saved values, the review, failures, cancellation, files and permissions."""
+"""Tests presets from Python and from the CLI: the saved values, the review, failures, cancellation,
+files and permissions.
+"""
 
 import json
 import re
@@ -14,13 +16,17 @@ from harness import Site, http, on_free_ports, until
 import labkeeper
 from labkeeper import PresetRow
 
-LEVEL, COUNT, MODE, PICKY, BLIND = (f"furnace/rack/{tag}" for tag in ("level", "count", "mode", "picky", "blind"))
+LEVEL, COUNT, MODE, PICKY, BLIND = (
+    f"furnace/rack/{tag}" for tag in ("level", "count", "mode", "picky", "blind")
+)
 SLOW, CHILLER = "furnace/rack/slow", "cryo/chiller-1/temperature_setpoint"
 
 
 def run(site, *arguments):
     command = [site.program, "--timeout", "30s", "preset", *arguments]
-    return subprocess.run(command, env=site.env, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    return subprocess.run(
+        command, env=site.env, capture_output=True, text=True, stdin=subprocess.DEVNULL
+    )
 
 
 def test_save_takes_setpoints_or_readings_and_lists_what_it_omits(site, lab):
@@ -36,7 +42,9 @@ def test_save_takes_setpoints_or_readings_and_lists_what_it_omits(site, lab):
     assert lab.preset("rack").rows == saved.rows
     assert all(row.equal for row in lab.compare_preset("rack"))
     assert lab.undo_restore(lab.restore_preset("rack")).rows == ()
-    assert [(preset.name, preset.row_count, preset.author) for preset in lab.presets()] == [("rack", len(values), "ann")]
+    assert [(preset.name, preset.row_count, preset.author) for preset in lab.presets()] == [
+        ("rack", len(values), "ann")
+    ]
     with pytest.raises(labkeeper.Rejected, match="selects no writable tag"):
         lab.save_preset("typo", "furnace/rack/*", "furnace/rakc/*")
 
@@ -74,7 +82,11 @@ def test_failed_row_stops_the_restore_raises_an_alarm_and_can_be_undone(site, la
     site.fault("rack", "clamp:15")
     with pytest.raises(labkeeper.RestoreStopped, match=PICKY) as stopped:
         lab.restore_preset("half", key="half-1")
-    assert [row.state for row in stopped.value.restore.rows] == ["verified", "verify_failed", "not_started"]
+    assert [row.state for row in stopped.value.restore.rows] == [
+        "verified",
+        "verify_failed",
+        "not_started",
+    ]
     assert "system/restore-failed/half" in site.cli("alarms")
     assert lab.restore_preset("half", key="half-1", wait=False) == stopped.value.restore
     undone = lab.undo_restore(stopped.value.restore)
@@ -84,21 +96,35 @@ def test_failed_row_stops_the_restore_raises_an_alarm_and_can_be_undone(site, la
 
 def test_cli_reviews_refuses_restores_and_undoes(site, lab):
     lab.set(LEVEL, 1, wait="verified")
-    lab.save_preset("cli", rows=[PresetRow(LEVEL, 3.25, "V"), PresetRow(CHILLER, 999), PresetRow(MODE, 1, "A")])
+    lab.save_preset(
+        "cli", rows=[PresetRow(LEVEL, 3.25, "V"), PresetRow(CHILLER, 999), PresetRow(MODE, 1, "A")]
+    )
     refused = run(site, "restore", "cli", "--yes")
     assert (refused.returncode, refused.stdout.count("refused: LAB")) == (1, 2)
     skip = ["--skip", "cryo/**", "--skip", MODE]
-    assert run(site, "restore", "cli", *skip).returncode == run(site, "restore", "cli", "--skip", "typo/**", "--yes").returncode == 2
+    assert (
+        run(site, "restore", "cli", *skip).returncode
+        == run(site, "restore", "cli", "--skip", "typo/**", "--yes").returncode
+        == 2
+    )
     assert lab.get(LEVEL).value == 1
-    assert f"[1/1] {LEVEL} = 3.25 V: verified" in site.cli("preset", "restore", "cli", *skip, "--yes")
+    assert f"[1/1] {LEVEL} = 3.25 V: verified" in site.cli(
+        "preset", "restore", "cli", *skip, "--yes"
+    )
     undo = site.json("preset", "undo", "--yes")
-    assert (undo["state"], [(row["before"], row["value"]) for row in undo["rows"]]) == ("done", [(3.25, 1)])
+    assert (undo["state"], [(row["before"], row["value"]) for row in undo["rows"]]) == (
+        "done",
+        [(3.25, 1)],
+    )
     assert site.json("preset", "list", "--restores")[0] == undo
     assert site.json("preset", "diff", "cli")["rows"][0]["difference"] == 2.25
 
 
 def test_cancel_stops_the_ramp_where_it_is(site, lab):
-    site.apply((site.dir / "site.toml").read_text() + 'slow = { register = "holding:30", type = "f32", access = "rw", ramp = 1 }\n')
+    site.apply(
+        (site.dir / "site.toml").read_text()
+        + 'slow = { register = "holding:30", type = "f32", access = "rw", ramp = 1 }\n'
+    )
     until(lambda: lab.get(SLOW).is_good and lab.get(LEVEL).is_good, "the tags are read")
     lab.save_preset("slow", rows=[PresetRow(SLOW, 1_000), PresetRow(LEVEL, 55)])
     assert [row.ramp_s for row in lab.compare_preset("slow")] == [1_000, 0]
@@ -107,7 +133,10 @@ def test_cancel_stops_the_ramp_where_it_is(site, lab):
         lab.restore_preset("slow")
     until(lambda: lab.get(SLOW).value, "the ramp moves")
     assert json.loads(run(site, "cancel", "--json").stdout)["id"] == started.id
-    until(lambda: [row.state for row in lab.restores("slow")[0].rows] == ["cancelled", "not_started"], "the ramp has stopped")
+    until(
+        lambda: [row.state for row in lab.restores("slow")[0].rows] == ["cancelled", "not_started"],
+        "the ramp has stopped",
+    )
     assert 0 < lab.get(SLOW).setpoint.value < 1_000
     assert [(row.tag, row.value) for row in lab.undo_restore(started).rows] == [(SLOW, 0)]
 
@@ -115,7 +144,9 @@ def test_cancel_stops_the_ramp_where_it_is(site, lab):
 def test_save_takes_the_devices_value_and_the_preset_follows_a_rename(site, lab):
     dial, output, knob = (f"furnace/rack/{tag}" for tag in ("dial", "amplifier", "knob"))
     register = 'register = "holding:40", type = "u16", access = "rw"'
-    base = (site.dir / "site.toml").read_text() + 'amplifier = { register = "coil:1", type = "bool", access = "rw" }\n'
+    base = (
+        site.dir / "site.toml"
+    ).read_text() + 'amplifier = { register = "coil:1", type = "bool", access = "rw" }\n'
     site.apply(base + f"dial = {{ {register} }}\n")
     until(lambda: lab.get(dial).is_good, "the tags are read")
     lab.set(dial, 48, wait="verified")
@@ -127,15 +158,26 @@ def test_save_takes_the_devices_value_and_the_preset_follows_a_rename(site, lab)
         panel.recv(12)
     until(lambda: lab.get(dial).value == 5, "the change is read")
     with pytest.warns(labkeeper.PresetWarning, match="value 5 is saved, not the setpoint 48"):
-        assert lab.save_preset("tuned", output, dial).rows == (PresetRow(dial, 5), PresetRow(output, True))
+        assert lab.save_preset("tuned", output, dial).rows == (
+            PresetRow(dial, 5),
+            PresetRow(output, True),
+        )
     assert "not the setpoint 48" in run(site, "save", "tuned").stderr
     lab.save_preset("risky", rows={dial: 48, output: False})
-    assert f"warning: {output} is still on when {dial}" in run(site, "restore", "risky", "--yes").stderr
+    assert (
+        f"warning: {output} is still on when {dial}"
+        in run(site, "restore", "risky", "--yes").stderr
+    )
 
     site.apply(base + f'knob = {{ {register}, was = ["{dial}"] }}\n')
     until(lambda: lab.get(knob).is_good and lab.get(output).is_good, "the renamed tag is read")
-    assert [(row.tag, row.value) for row in lab.undo_restore(lab.restores("risky")[0], skip=[output]).rows] == [(knob, 5)]
-    assert [(row.tag, row.state) for row in lab.restore_preset("risky").rows] == [(knob, "verified")]
+    assert [
+        (row.tag, row.value)
+        for row in lab.undo_restore(lab.restores("risky")[0], skip=[output]).rows
+    ] == [(knob, 5)]
+    assert [(row.tag, row.state) for row in lab.restore_preset("risky").rows] == [
+        (knob, "verified")
+    ]
 
 
 def test_pull_push_pull_changes_no_byte(site, lab, tmp_path):
@@ -147,7 +189,10 @@ def test_pull_push_pull_changes_no_byte(site, lab, tmp_path):
     assert "wait = false" in run(site, "diff", f"{tmp_path}/").stdout
     for command in ("check", "push", "pull"):
         site.cli("preset", command, tmp_path)
-    assert (file.read_text(), [row["wait"] for row in site.json("preset", "show", "files")["rows"]]) == (edited, [True, False])
+    assert (
+        file.read_text(),
+        [row["wait"] for row in site.json("preset", "show", "files")["rows"]],
+    ) == (edited, [True, False])
     site.cli("preset", "rm", "files")
     with pytest.raises(labkeeper.Rejected, match="does not exist"):
         lab.preset("files")
@@ -156,7 +201,10 @@ def test_pull_push_pull_changes_no_byte(site, lab, tmp_path):
 def test_push_warns_of_units_and_limits_and_diff_suggests_the_slash(site, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "presets").mkdir()
-    rows = f'{{ tag = "{LEVEL}", value = 1, unit = "A" }}, {{ tag = "{CHILLER}", value = 999 }}, {{ tag = "{MODE}", value = 1 }}'
+    rows = (
+        f'{{ tag = "{LEVEL}", value = 1, unit = "A" }}, {{ tag = "{CHILLER}", value = 999 }}, {{ '
+        f'tag = "{MODE}", value = 1 }}'
+    )
     (tmp_path / "presets/wrong.toml").write_text(f"rows = [{rows}]")
     assert "units and limits are not checked" in run(site, "check", "presets").stderr
     assert "preset diff presets/" in run(site, "diff", "presets").stderr
@@ -169,10 +217,18 @@ def test_review_names_missing_permissions_and_another_users_control(tmp_path):
 
         def client(name, grant):
             token = site.json("token", "create", name, grant, "--site")["token"]
-            return labkeeper.connect(site.endpoints, token=token, ca=site.nodes["lab-a"].data / "keys/ca.crt", timeout=60)
+            return labkeeper.connect(
+                site.endpoints, token=token, ca=site.nodes["lab-a"].data / "keys/ca.crt", timeout=60
+            )
 
-        cryo, furnace, viewer = client("c", "operator@segment/cryo"), client("f", "operator@segment/furnace"), client("v", "viewer")
-        until(lambda: viewer.get(CHILLER).is_good and viewer.get(LEVEL).is_good, "the tags are read")
+        cryo, furnace, viewer = (
+            client("c", "operator@segment/cryo"),
+            client("f", "operator@segment/furnace"),
+            client("v", "viewer"),
+        )
+        until(
+            lambda: viewer.get(CHILLER).is_good and viewer.get(LEVEL).is_good, "the tags are read"
+        )
         furnace.save_preset("both", rows={LEVEL: 3})
         cryo.save_preset("both", rows=[PresetRow(CHILLER, 14), PresetRow(LEVEL, 3)])
         with pytest.raises(labkeeper.Rejected, match=f"changes the row of {LEVEL}"):
@@ -182,8 +238,14 @@ def test_review_names_missing_permissions_and_another_users_control(tmp_path):
         with pytest.raises(labkeeper.Rejected, match="LAB8004"):
             viewer.save_preset("both")
         with furnace.control("device/rack", reason="mine"):
-            assert [[refusal[:7] for refusal in row.refusals] for row in cryo.compare_preset("both")] == [[], ["LAB3040", "LAB8004"]]
-        assert cryo.restore_preset("both", skip=[LEVEL]).actor == cryo.get(CHILLER).setpoint.actor == "token:c"
+            assert [
+                [refusal[:7] for refusal in row.refusals] for row in cryo.compare_preset("both")
+            ] == [[], ["LAB3040", "LAB8004"]]
+        assert (
+            cryo.restore_preset("both", skip=[LEVEL]).actor
+            == cryo.get(CHILLER).setpoint.actor
+            == "token:c"
+        )
 
 
 @pytest.mark.parametrize("route", ["presets/save", "presets/capture", "restores/start"])
@@ -205,18 +267,23 @@ poll = "10min"
 tags.voltage = { register = "holding:0", type = "u16", access = "rw" }
 tags.current = { register = "holding:1", type = "u16", access = "rw", verify = { readback = "actual", tolerance = 0 } }
 tags.actual = { register = "holding:2", type = "u16" }
-"""
+"""  # noqa: E501
 
 
 def test_save_and_restore_see_a_change_since_the_last_poll_and_in_a_readback(tmp_path):
     voltage, text = "hall/psu/voltage", on_free_ports(RARELY_POLLED)
 
     def turn_knob(register, value):
-        with socket.create_connection(("127.0.0.1", int(re.search(r"127.0.0.1:(\d+)", text)[1]))) as panel:
+        with socket.create_connection(
+            ("127.0.0.1", int(re.search(r"127.0.0.1:(\d+)", text)[1]))
+        ) as panel:
             panel.sendall(struct.pack(">HHHBBHH", 1, 0, 6, 1, 6, register, value))
             assert panel.recv(12)[7] == 6
 
-    with Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE) as site, labkeeper.connect(site.endpoints, timeout=60) as lab:
+    with (
+        Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
         assert lab.measure(voltage).value == 0
         turn_knob(0, 5)
         assert [row.value for row in lab.save_preset("low", "hall/**").rows] == [0, 5]

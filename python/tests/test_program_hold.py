@@ -1,4 +1,6 @@
-"""The hold of `until` ends on time when the site time is corrected, and after no other gap. Needs no node."""
+"""The hold of `until` ends on time when the site time is corrected, and after no other gap. Needs
+no node.
+"""
 
 import pytest
 from test_programs import HOUR, TARGET, TEMPERATURE, program, trial
@@ -18,19 +20,42 @@ def settle(self, lab):
 
 
 def cluster_status(causes, corrections, moved=None):
-    """Returns the status after one grant of every segment for each cause. The segment `moved` has also left its owner and returned."""
-    nodes, epoch = [{"name": "n1", "session": {"id": 1 + causes.count("RESTARTED")}}], 7 + 100 * len(causes)
-    status = pb.GetClusterStatusResponse(initialised=True, nodes=nodes, time={"corrections": corrections})
+    """Returns the status after one grant of every segment for each cause. The segment `moved` has
+    also left its owner and returned.
+    """
+    nodes, epoch = (
+        [{"name": "n1", "session": {"id": 1 + causes.count("RESTARTED")}}],
+        7 + 100 * len(causes),
+    )
+    status = pb.GetClusterStatusResponse(
+        initialised=True, nodes=nodes, time={"corrections": corrections}
+    )
     for name in ("other", TAG_SEGMENT, PROGRAM_SEGMENT):
-        status.segments.add(name=name, owner="n1", epoch=epoch, takeover_epoch=8 if causes and name == moved else 7)
+        status.segments.add(
+            name=name, owner="n1", epoch=epoch, takeover_epoch=8 if causes and name == moved else 7
+        )
     return status
 
 
 def interrupt(
-    monkeypatch, causes=("RELEASED",), back=HOUR, downtime=10, false=(), bad=(), quality="BAD_NOT_YET_READ", is_full=False, **status
+    monkeypatch,
+    causes=("RELEASED",),
+    back=HOUR,
+    downtime=10,
+    false=(),
+    bad=(),
+    quality="BAD_NOT_YET_READ",
+    is_full=False,
+    **status,
 ):
-    """Grants the segments again after 40 s, and with a downtime kills the process 2 s later. `false` and `bad` are such seconds."""
-    run = trial(program(settle), tags={TEMPERATURE: lambda simulation: 2 * (int(simulation.time) not in false)}, downtime=downtime)
+    """Grants the segments again after 40 s, and with a downtime kills the process 2 s later.
+    `false` and `bad` are such seconds.
+    """
+    run = trial(
+        program(settle),
+        tags={TEMPERATURE: lambda simulation: 2 * (int(simulation.time) not in false)},
+        downtime=downtime,
+    )
     site, simulation, grants = run.site, run.site.simulation, []
     now_ns, read = site.now_ns, site._reading
 
@@ -49,16 +74,26 @@ def interrupt(
         return result
 
     append = site.AppendRun
-    site.AppendRun = lambda request: pb.AppendRunResponse(time_unix_ns=append(request).time_unix_ns, full=site.run.full)
+    site.AppendRun = lambda request: pb.AppendRunResponse(
+        time_unix_ns=append(request).time_unix_ns, full=site.run.full
+    )
     site._reading = reading
-    site.GetClusterStatus = lambda _: cluster_status(grants, int(back != 0 and simulation.time >= 40), **status)
+    site.GetClusterStatus = lambda _: cluster_status(
+        grants, int(back != 0 and simulation.time >= 40), **status
+    )
     monkeypatch.setattr(_SimulatedLab, "_pause_between_polls", pause)
     monkeypatch.setattr(_SimulatedLab, "_read_grants", ProgramLab._read_grants)
     monkeypatch.setattr("labkeeper._run.Run._are_commands_retained", lambda _: True)
     return run
 
 
-FORWARD = {"causes": [], "back": -HOUR, "downtime": 0, "quality": "UNCERTAIN_STALE", "bad": range(40, 43)}
+FORWARD = {
+    "causes": [],
+    "back": -HOUR,
+    "downtime": 0,
+    "quality": "UNCERTAIN_STALE",
+    "bad": range(40, 43),
+}
 CASES = {
     "forward": (FORWARD, 60),
     "forward, then false": (FORWARD | {"false": [43]}, 44 + 60),
@@ -94,17 +129,29 @@ CASES = {
 def test_hold_continues_only_after_a_correction(monkeypatch, case):
     options, settled_at = CASES[case]
     report = interrupt(monkeypatch, **options).run()
-    assert (report.state, report.writes[0].time, report.duration) == ("done", settled_at, settled_at + 60)
+    assert (report.state, report.writes[0].time, report.duration) == (
+        "done",
+        settled_at,
+        settled_at + 60,
+    )
 
 
 def test_hold_with_progress_in_another_format_starts_again(monkeypatch):
     run = interrupt(monkeypatch)
     run_process = run._run_process
-    run._run_process = lambda: run_process() or setattr(run.site.run.steps[1], "replay", '{"0":[39,39,0,[["n1",1,7,0]]]}')
+    run._run_process = lambda: (
+        run_process() or setattr(run.site.run.steps[1], "replay", '{"0":[39,39,0,[["n1",1,7,0]]]}')
+    )
     assert run.run().writes[0].time == 52 + 60
 
 
 def test_noisy_holds_share_one_step(monkeypatch):
     run = interrupt(monkeypatch, false=range(0, 200, 3))
     run.run()
-    assert [step.kind for step in run.site.run.steps] == ["until", "hold", "resume", "once", "until"]
+    assert [step.kind for step in run.site.run.steps] == [
+        "until",
+        "hold",
+        "resume",
+        "once",
+        "until",
+    ]

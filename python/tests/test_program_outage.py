@@ -1,4 +1,6 @@
-"""A program waits while the site suspends its run after an outage. These tests use the bench's simulated site and clock."""
+"""A program waits while the site suspends its run after an outage. These tests use the bench's
+simulated site and clock.
+"""
 
 from unittest.mock import Mock
 
@@ -20,7 +22,9 @@ class Dwell(Program):
 
 
 @pytest.mark.parametrize("kills", [(), ("middle",)])
-@pytest.mark.parametrize(("scenario", "state", "later"), [({}, "done", [5000, 0]), ({"stop_after": 99}, "stopped", [0])])
+@pytest.mark.parametrize(
+    ("scenario", "state", "later"), [({}, "done", [5000, 0]), ({"stop_after": 99}, "stopped", [0])]
+)
 def test_suspended_run_writes_nothing_until_it_is_resumed_or_ended(kills, scenario, state, later):
     def with_suspension(call):
         def respond(request):
@@ -31,7 +35,10 @@ def test_suspended_run_writes_nothing_until_it_is_resumed_or_ended(kills, scenar
         return respond
 
     run = trial(Dwell, *kills, **scenario)
-    run.site.GetRun, run.site.AppendRun = with_suspension(run.site.GetRun), with_suspension(run.site.AppendRun)
+    run.site.GetRun, run.site.AppendRun = (
+        with_suspension(run.site.GetRun),
+        with_suspension(run.site.AppendRun),
+    )
     report = run.run()
     assert not run.pending
     assert (report.state, timeline(report)) == (state, [(0, 1), *((100, value) for value in later)])
@@ -44,7 +51,9 @@ def wait_for_temperature(self, lab):
     self.once("voltage", lab.set, TARGET, 5000)
 
 
-@pytest.mark.parametrize(("cls", "kills"), [(Dwell, ()), (Dwell, ("middle",)), (program(wait_for_temperature), ())])
+@pytest.mark.parametrize(
+    ("cls", "kills"), [(Dwell, ()), (Dwell, ("middle",)), (program(wait_for_temperature), ())]
+)
 @pytest.mark.parametrize("pause_s", [2, 95])
 def test_wait_keeps_the_time_that_was_left_at_the_pause(cls, kills, pause_s):
     def with_pause(call):
@@ -61,7 +70,10 @@ def test_wait_keeps_the_time_that_was_left_at_the_pause(cls, kills, pause_s):
         return respond
 
     run = trial(cls, *kills, tags={TEMPERATURE: 20})
-    run.site.GetRun, run.site.AppendRun = with_pause(run.site.GetRun), with_pause(run.site.AppendRun)
+    run.site.GetRun, run.site.AppendRun = (
+        with_pause(run.site.GetRun),
+        with_pause(run.site.AppendRun),
+    )
     assert timeline(run.run())[:2] == [(0, 1), (10 + pause_s, 5000)]
 
 
@@ -93,7 +105,10 @@ def test_failure_is_not_lost_when_the_site_drops_its_command(method, is_down):
         pumps[0].state = "COMMAND_STATE_FAILED"
         if is_down:
             del run.site._commands[pumps[0].id]
-        run.site.GetRun, run.site.AppendRun = with_pause(run.site.GetRun), with_pause(run.site.AppendRun)
+        run.site.GetRun, run.site.AppendRun = (
+            with_pause(run.site.GetRun),
+            with_pause(run.site.AppendRun),
+        )
 
     run, pumps = trial(program(body), "start of*sleep"), []
     run_process = run._run_process

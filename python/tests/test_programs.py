@@ -1,4 +1,6 @@
-"""The replay of programs, on the bench's simulated site and clock. test_driver_site.py has the tests with real nodes."""
+"""The replay of programs, on the bench's simulated site and clock. test_driver_site.py has the
+tests with real nodes.
+"""
 
 import contextlib
 import json
@@ -22,7 +24,11 @@ from labkeeper.driver._site_file import tags as describe_tags
 from labkeeper.driver.bench import Bench, ReplayMismatch, run_program
 from labkeeper.program import Failed, Kept, Program
 
-TARGET, TEMPERATURE, RESISTANCE = "furnace/oven/target", "furnace/oven/temperature", "hall/dmm/resistance"
+TARGET, TEMPERATURE, RESISTANCE = (
+    "furnace/oven/target",
+    "furnace/oven/temperature",
+    "hall/dmm/resistance",
+)
 HOUR = 3_600
 
 
@@ -44,13 +50,19 @@ def program(run, **attributes):
 
 
 def trial(cls, *kills, **scenario):
-    """Returns a run that is killed at the first kill point that contains each of the texts, in their order."""
+    """Returns a run that is killed at the first kill point that contains each of the texts, in
+    their order.
+    """
     pending = list(kills)
 
     def is_killed(points):
-        return bool(pending and all(part in points[-1] for part in pending[0].split("*")) and pending.pop(0))
+        return bool(
+            pending and all(part in points[-1] for part in pending[0].split("*")) and pending.pop(0)
+        )
 
-    result = _Trial(replace(_Scenario(cls, {}, {}, {}, time_limit=30 * 24 * HOUR), **scenario), is_killed)
+    result = _Trial(
+        replace(_Scenario(cls, {}, {}, {}, time_limit=30 * 24 * HOUR), **scenario), is_killed
+    )
     result.pending = pending
     return result
 
@@ -90,7 +102,9 @@ def test_anneal_of_three_days_is_the_same_when_it_is_killed_at_each_step():
 
 def test_example_of_the_docs_passes():
     namespace = {}
-    for block in re.findall(r"(?s)```python\n(.*?)```", (ROOT / "docs/guides/python-programs.md").read_text()):
+    for block in re.findall(
+        r"(?s)```python\n(.*?)```", (ROOT / "docs/guides/python-programs.md").read_text()
+    ):
         exec(block.replace(">= 600", ">= 5"), namespace)
     namespace["test_anneal"]()
 
@@ -107,16 +121,27 @@ def test_bench_needs_no_model_of_the_devices():
 
 
 def test_sleep_ends_at_its_original_time_after_several_takeovers():
-    report = resumed(Anneal, "middle of step 2", "middle of*sleep", "middle of*sleep", downtime=HOUR)
-    assert [time for time, value in timeline(report) if value] == [0, 24 * HOUR, 48 * HOUR, 72 * HOUR]
+    report = resumed(
+        Anneal, "middle of step 2", "middle of*sleep", "middle of*sleep", downtime=HOUR
+    )
+    assert [time for time, value in timeline(report) if value] == [
+        0,
+        24 * HOUR,
+        48 * HOUR,
+        72 * HOUR,
+    ]
 
 
-@pytest.mark.parametrize(("condition", "value"), [({"near": 10, "within": 2}, 8), ({"above": 3, "below": 9}, 4), ({}, 1)])
+@pytest.mark.parametrize(
+    ("condition", "value"), [({"near": 10, "within": 2}, 8), ({"above": 3, "below": 9}, 4), ({}, 1)]
+)
 def test_until_takes_the_limits_of_the_client(condition, value):
     def run(self, lab):
         self.once("note", lab.set, TARGET, self.until(TEMPERATURE, **condition))
 
-    assert values(run_program(program(run), tags={TEMPERATURE: lambda simulation: round(simulation.time)})) == [value]
+    assert values(
+        run_program(program(run), tags={TEMPERATURE: lambda simulation: round(simulation.time)})
+    ) == [value]
 
 
 def settle(self, lab):
@@ -142,9 +167,16 @@ def test_takeover_restarts_a_hold_unless_it_has_passed(kill, settled_at):
 
 
 def test_hold_that_does_not_fit_into_its_timeout_fails_the_run():
-    report = run_program(program(settle), tags={TEMPERATURE: lambda simulation: 2 * (simulation.time > 3_300)})
+    report = run_program(
+        program(settle), tags={TEMPERATURE: lambda simulation: 2 * (simulation.time > 3_300)}
+    )
     assert (report.state, "has not held for 10min" in report.message) == ("failed", True)
-    assert "never succeed" in run_program(program(lambda self, _: self.until(TEMPERATURE, lasting=2, timeout=1))).message
+    assert (
+        "never succeed"
+        in run_program(
+            program(lambda self, _: self.until(TEMPERATURE, lasting=2, timeout=1))
+        ).message
+    )
 
 
 def test_journal_is_read_page_by_page_and_from_one_run():
@@ -164,7 +196,11 @@ def test_journal_is_read_page_by_page_and_from_one_run():
     assert (found.id, found.state, found.steps[0].name) == ("next", "done", "renamed")
     assert [step.number for step in found.steps] == list(range(16))
     table = pandas.DataFrame(found.steps).query("kind == 'step'")
-    assert dict(zip(table.name, table.result, strict=True)) == {"R at 200": 2, "R at 400": 4, "R at 600": 6}
+    assert dict(zip(table.name, table.result, strict=True)) == {
+        "R at 200": 2,
+        "R at 400": 4,
+        "R at 600": 6,
+    }
 
 
 @pytest.mark.parametrize("stop_after", [3_599, 3_601, 3_604])
@@ -182,17 +218,30 @@ def test_until_keeps_its_value_and_its_timeout():
             self.once("late", lab.set, TARGET, first)
 
     tags = {TEMPERATURE: lambda simulation: simulation.time + 7}
-    assert timeline(resumed(program(run), "start of step 1", tags=tags, downtime=1_000)) == [(HOUR, 7)]
-    assert timeline(resumed(program(run), "after step 1", tags=tags, downtime=1_000)) == [(HOUR + 1_000, 7)]
+    assert timeline(resumed(program(run), "start of step 1", tags=tags, downtime=1_000)) == [
+        (HOUR, 7)
+    ]
+    assert timeline(resumed(program(run), "after step 1", tags=tags, downtime=1_000)) == [
+        (HOUR + 1_000, 7)
+    ]
 
 
 def test_until_whose_timeout_passed_during_the_takeover_waits_for_the_first_reading():
     def reading(tag):
         result = good_reading(tag)
-        result["sample"] |= {"quality": "QUALITY_BAD_NOT_YET_READ"} if tag == TEMPERATURE and run.site.simulation.time < 103 else {}
+        result["sample"] |= (
+            {"quality": "QUALITY_BAD_NOT_YET_READ"}
+            if tag == TEMPERATURE and run.site.simulation.time < 103
+            else {}
+        )
         return result
 
-    run = trial(program(lambda self, lab: self.until(TEMPERATURE, timeout=60)), "start of", tags={TEMPERATURE: True}, downtime=100)
+    run = trial(
+        program(lambda self, lab: self.until(TEMPERATURE, timeout=60)),
+        "start of",
+        tags={TEMPERATURE: True},
+        downtime=100,
+    )
     good_reading, run.site._reading = run.site._reading, reading
     assert run.run().state == "done"
 
@@ -208,7 +257,15 @@ def test_step_is_executed_once_and_its_result_and_exception_are_replayed():
             calls.append("leak")
             raise Leak(5, "wet")
 
-        seen.append(self.step("read", lambda scale: calls.append("read") or (numpy.float32(scale), numpy.arange(2), math.inf), scale=1.5))
+        seen.append(
+            self.step(
+                "read",
+                lambda scale: (
+                    calls.append("read") or (numpy.float32(scale), numpy.arange(2), math.inf)
+                ),
+                scale=1.5,
+            )
+        )
         try:
             self.step("check", leak)
         except Leak as error:
@@ -218,18 +275,30 @@ def test_step_is_executed_once_and_its_result_and_exception_are_replayed():
         self.sleep("1h")
 
     assert resumed(program(run), "middle").state == "done"
-    assert (calls, seen[:2], seen[2][2], seen[3:]) == (["read", "leak"], [[1.5, [0, 1], math.inf], (5, "wet")], "set", seen[:3])
+    assert (calls, seen[:2], seen[2][2], seen[3:]) == (
+        ["read", "leak"],
+        [[1.5, [0, 1], math.inf], (5, "wet")],
+        "set",
+        seen[:3],
+    )
 
 
 def test_step_returns_a_reading_and_replays_it():
     seen = []
 
     def run(self, lab):
-        seen.append((self.step("one", lab.measure, RESISTANCE), self.step("several", lab.measure, [RESISTANCE])))
+        seen.append(
+            (
+                self.step("one", lab.measure, RESISTANCE),
+                self.step("several", lab.measure, [RESISTANCE]),
+            )
+        )
         self.sleep("1h")
 
     assert run_program(program(run), tags={RESISTANCE: 2.5}, kill_at="each step").state == "done"
-    assert len(seen) > 2 and {(one * 2, one.quality, several[RESISTANCE].value) for one, several in seen} == {(5, "good", 2.5)}
+    assert len(seen) > 2 and {
+        (one * 2, one.quality, several[RESISTANCE].value) for one, several in seen
+    } == {(5, "good", 2.5)}
 
 
 def test_steps_inside_a_step_are_replayed():
@@ -245,10 +314,16 @@ def test_steps_inside_a_step_are_replayed():
     assert run_program(program(run), kill_at="each step").duration == 6 * HOUR
 
 
-@pytest.mark.parametrize(("result", "error"), [(object(), "cannot be stored as JSON"), ("x" * 20_000, "more than 16384")])
+@pytest.mark.parametrize(
+    ("result", "error"), [(object(), "cannot be stored as JSON"), ("x" * 20_000, "more than 16384")]
+)
 def test_result_that_cannot_be_stored_fails_the_run(result, error):
     report = run_program(program(lambda self, lab: self.step("big", lambda: result)))
-    assert (report.state, report.message.startswith("big: "), error in report.message) == ("failed", True, True)
+    assert (report.state, report.message.startswith("big: "), error in report.message) == (
+        "failed",
+        True,
+        True,
+    )
 
 
 def test_bug_runs_the_cleanup_and_fails_with_its_traceback():
@@ -261,7 +336,11 @@ def test_bug_runs_the_cleanup_and_fails_with_its_traceback():
             self.once("off", lab.set, TARGET, 0)
 
     report = run_program(program(run), kill_at="each step")
-    assert (report.state, report.message, values(report)) == ("failed", "KeyError: 'sample'", [5, 0])
+    assert (report.state, report.message, values(report)) == (
+        "failed",
+        "KeyError: 'sample'",
+        [5, 0],
+    )
     assert '{}["sample"]' in report.traceback
 
 
@@ -336,8 +415,13 @@ def cleanup_inside_a_step(self, lab):
             self.step(f"attempt {level}", attempt, level)
 
 
-@pytest.mark.parametrize(("stop_after", "state", "writes"), [(None, "done", [1, 0.5, 0, 2, 0.5, 0]), (10, "stopped", [1, 0.5, 0])])
-def test_cleanup_inside_a_step_is_completed_wherever_the_process_is_killed(stop_after, state, writes):
+@pytest.mark.parametrize(
+    ("stop_after", "state", "writes"),
+    [(None, "done", [1, 0.5, 0, 2, 0.5, 0]), (10, "stopped", [1, 0.5, 0])],
+)
+def test_cleanup_inside_a_step_is_completed_wherever_the_process_is_killed(
+    stop_after, state, writes
+):
     report = run_program(program(cleanup_inside_a_step), kill_at="each step", stop_after=stop_after)
     assert (report.state, values(report)) == (state, writes)
 
@@ -363,9 +447,16 @@ def test_stop_during_a_takeover_fails_if_it_skips_the_cleanup_of_a_step_function
             self.once("off", lab.set, TARGET, 0)
 
     report = resumed(program(run), "inside the function", *second_kill, during_downtime=stop)
-    assert (report.state, values(report), "cleanup may be incomplete" in report.message) == ("failed", [5, 0], True)
+    assert (report.state, values(report), "cleanup may be incomplete" in report.message) == (
+        "failed",
+        [5, 0],
+        True,
+    )
     # A function that was never called, or that has returned, has no cleanup left.
-    assert resumed(program(run), "before*'pulse'", *second_kill, during_downtime=stop).state == "stopped"
+    assert (
+        resumed(program(run), "before*'pulse'", *second_kill, during_downtime=stop).state
+        == "stopped"
+    )
     assert resumed(program(run), "after*'pulse'", during_downtime=stop).state == "stopped"
 
 
@@ -399,7 +490,12 @@ def test_stop_during_a_takeover_runs_the_cleanup(kill):
 
 
 def test_start_request_does_not_undo_an_interrupted_stop():
-    report = resumed(Nested, "after*'lower'", stop_after=5_400, during_downtime=lambda run: run.site.set_own_tag("running", True))
+    report = resumed(
+        Nested,
+        "after*'lower'",
+        stop_after=5_400,
+        during_downtime=lambda run: run.site.set_own_tag("running", True),
+    )
     assert (report.state, values(report)) == ("stopped", [5, 2, 0])
 
 
@@ -418,26 +514,46 @@ def test_stop_is_reported_if_the_replay_does_not_reach_the_cleanup():
 
 
 def test_program_that_dies_in_every_cleanup_can_be_stopped():
-    report = resumed(Nested, "middle of step 2", "before*'lower'", "before*'lower'", during_downtime=stop)
-    assert (report.state, values(report), "cleanup may be incomplete" in report.message) == ("failed", [5, 2, 0], True)
+    report = resumed(
+        Nested, "middle of step 2", "before*'lower'", "before*'lower'", during_downtime=stop
+    )
+    assert (report.state, values(report), "cleanup may be incomplete" in report.message) == (
+        "failed",
+        [5, 2, 0],
+        True,
+    )
 
 
-@pytest.mark.parametrize(("may_resume", "state", "writes"), [(False, "failed", [5, 2, 0]), (True, "done", [5, 2, 0, 9])])
+@pytest.mark.parametrize(
+    ("may_resume", "state", "writes"), [(False, "failed", [5, 2, 0]), (True, "done", [5, 2, 0, 9])]
+)
 def test_changed_code_is_detected(may_resume, state, writes):
     def change_code(run):
-        run.scenario = replace(run.scenario, cls=type("Edited", (Nested,), {"resume_after_code_change": may_resume}))
+        run.scenario = replace(
+            run.scenario, cls=type("Edited", (Nested,), {"resume_after_code_change": may_resume})
+        )
         runs.append(run)
 
     runs = []
     report = resumed(Nested, "middle of step 2", during_downtime=change_code)
     change = "the code has changed from bench Nested to bench Edited"
-    assert (report.state, values(report), change in report.message) == (state, writes, not may_resume)
-    assert [json.loads(step.result) for step in runs[0].site.run.steps if step.kind == "resume"] == [change]
+    assert (report.state, values(report), change in report.message) == (
+        state,
+        writes,
+        not may_resume,
+    )
+    assert [
+        json.loads(step.result) for step in runs[0].site.run.steps if step.kind == "resume"
+    ] == [change]
 
 
 def test_command_that_the_site_may_have_dropped_is_not_sent_again():
     report = resumed(Anneal, "end of*'log 200'", downtime=25 * HOUR)
-    assert (report.state, values(report), "check the device" in report.message) == ("failed", [200, 0, 20], True)
+    assert (report.state, values(report), "check the device" in report.message) == (
+        "failed",
+        [200, 0, 20],
+        True,
+    )
 
 
 def test_polling_loop_takes_one_step_and_does_not_disturb_the_replay():
@@ -448,7 +564,11 @@ def test_polling_loop_takes_one_step_and_does_not_disturb_the_replay():
                 self.sleep(1)
             self.sleep("1h")
 
-    tags = {TEMPERATURE: lambda simulation: sum(simulation.time - write.time >= 50 for write in simulation.writes)}
+    tags = {
+        TEMPERATURE: lambda simulation: sum(
+            simulation.time - write.time >= 50 for write in simulation.writes
+        )
+    }
     assert run_program(program(run), kill_at="each step", tags=tags).duration == 2 * (HOUR + 50)
     polled = trial(program(run), tags=tags)
     polled.run()
@@ -459,7 +579,11 @@ def test_fast_polling_loop_is_journaled_once_a_second():
     run = trial(program(lambda self, lab: [self.sleep(0.01) for _ in range(1_000)]))
     appends, append = [], run.site.AppendRun
     run.site.AppendRun = lambda request: appends.append(request) or append(request)
-    assert (round(run.run().duration), len(appends) <= 13, run.site.run.steps[0].repeats) == (10, True, 999)
+    assert (round(run.run().duration), len(appends) <= 13, run.site.run.steps[0].repeats) == (
+        10,
+        True,
+        999,
+    )
 
 
 def phases(self, lab):
@@ -497,23 +621,37 @@ def written_only(self, lab):
 
 @pytest.mark.parametrize("run", [phases, counted, written_only])
 def test_programs_that_use_kept_tags_are_resumed(run):
-    assert run_program(program(run, count=Kept(0)), kill_at="each step").duration == pytest.approx(6 * HOUR)
+    assert run_program(program(run, count=Kept(0)), kill_at="each step").duration == pytest.approx(
+        6 * HOUR
+    )
 
 
 def nested_steps(self, lab):
     for number in (1, 2):
-        self.step(f"point {number}", lambda number=number: [self.once(f"set {number}", lab.set, TARGET, number).state, self.sleep("1h")])
+        self.step(
+            f"point {number}",
+            lambda number=number: [
+                self.once(f"set {number}", lab.set, TARGET, number).state,
+                self.sleep("1h"),
+            ],
+        )
         for _ in range(2):
             self.sleep("1h")
 
 
-@pytest.mark.parametrize("run", [phases, counted, written_only, nested_steps, Anneal.run, Nested.run])
+@pytest.mark.parametrize(
+    "run", [phases, counted, written_only, nested_steps, Anneal.run, Nested.run]
+)
 def test_many_kills_in_one_run_change_nothing(run):
     scenario = _Scenario(program(run, count=Kept(0)), {}, {}, {}, downtime=0)
     expected = _Trial(scenario).run()
     for seed in range(10):
         report = _Trial(scenario, lambda _, rng=random.Random(seed): rng.random() < 0.2).run()  # noqa: B008
-        assert (report.state, values(report), report.duration) == ("done", values(expected), pytest.approx(expected.duration, abs=10)), seed
+        assert (report.state, values(report), report.duration) == (
+            "done",
+            values(expected),
+            pytest.approx(expected.duration, abs=10),
+        ), seed
 
 
 def test_loop_that_starts_at_a_kept_tag_skips_no_dwell():
@@ -530,9 +668,16 @@ def test_commands_outside_once_are_repeated_only_inside_a_step_and_the_bench_rep
 
     report = resumed(program(run), "middle of step 4", downtime=0)
     assert (report.state, values(report)) == ("failed", [1, 2])
-    report = resumed(program(lambda self, lab: self.step("loop", run, self, lab)), "middle of step 4", downtime=0)
+    report = resumed(
+        program(lambda self, lab: self.step("loop", run, self, lab)), "middle of step 4", downtime=0
+    )
     assert timeline(report) == [(0, 1), (HOUR, 2), (5_400, 1), (9_000, 2), (12_600, 3)]
-    with pytest.raises(ReplayMismatch, match=r"at the start of step 1 \(until .*write 2 is furnace/oven/target = 1 instead of .* = 2"):
+    with pytest.raises(
+        ReplayMismatch,
+        match=(
+            r"at the start of step 1 \(until .*write 2 is furnace/oven/target = 1 instead of .* = 2"
+        ),
+    ):
         run_program(program(run), kill_at="each step")
 
 
@@ -552,8 +697,12 @@ def test_bench_reports_a_wait_that_never_ends():
 
 
 @pytest.mark.parametrize("refusal", [("AppendRun", "LAB4015"), ("GetRun", "LAB5001"), "full"])
-@pytest.mark.parametrize(("hours", "state", "writes"), [(20, "done", [5, 2, 0, 9]), (25, "failed", [5])])
-def test_without_a_journal_a_run_is_resumed_while_its_commands_are_retained(refusal, hours, state, writes):
+@pytest.mark.parametrize(
+    ("hours", "state", "writes"), [(20, "done", [5, 2, 0, 9]), (25, "failed", [5])]
+)
+def test_without_a_journal_a_run_is_resumed_while_its_commands_are_retained(
+    refusal, hours, state, writes
+):
     def refuse(_):
         raise labkeeper.Rejected("refused", refusal[1])
 
@@ -573,10 +722,20 @@ def test_without_a_journal_a_run_is_resumed_while_its_commands_are_retained(refu
         Nested.run(self, lab)
 
     run = trial(program(die_once), "here", downtime=hours * HOUR)
-    append, run.passes = run.site.AppendRun, lambda point: point != "here" or bool(run.kill_points.append(point))
-    setattr(run.site, *(("AppendRun", append_to_full_journal) if refusal == "full" else (refusal[0], refuse)))
+    append, run.passes = (
+        run.site.AppendRun,
+        lambda point: point != "here" or bool(run.kill_points.append(point)),
+    )
+    setattr(
+        run.site,
+        *(("AppendRun", append_to_full_journal) if refusal == "full" else (refusal[0], refuse)),
+    )
     report = run.run()
-    assert (report.state, values(report), "too old" in report.message) == (state, writes, state == "failed")
+    assert (report.state, values(report), "too old" in report.message) == (
+        state,
+        writes,
+        state == "failed",
+    )
 
 
 def test_full_journal_raises_an_alarm_of_its_own():
@@ -598,7 +757,13 @@ def test_full_journal_raises_an_alarm_of_its_own():
 
 
 def test_run_that_the_site_has_ended_is_not_resumed():
-    report = resumed(Nested, "middle", during_downtime=lambda run: run.site.run.end.CopyFrom(pb.RunEnd(state="failed", message="restored")))
+    report = resumed(
+        Nested,
+        "middle",
+        during_downtime=lambda run: run.site.run.end.CopyFrom(
+            pb.RunEnd(state="failed", message="restored")
+        ),
+    )
     assert (report.state, report.message, report.writes) == ("failed", "restored", [])
 
 
@@ -615,8 +780,18 @@ def test_results_and_errors_survive_the_journal():
     rng = random.Random(38)
 
     def value(depth):
-        scalars = [None, rng.random() < 0.5, rng.randrange(-(2**70), 2**70), rng.uniform(-1e300, 1e300), chr(rng.randrange(0xD000)) * 3]
-        return rng.choice([*scalars, [value(depth - 1) for _ in range(2)], {"k": value(depth - 1)}] if depth else scalars)
+        scalars = [
+            None,
+            rng.random() < 0.5,
+            rng.randrange(-(2**70), 2**70),
+            rng.uniform(-1e300, 1e300),
+            chr(rng.randrange(0xD000)) * 3,
+        ]
+        return rng.choice(
+            [*scalars, [value(depth - 1) for _ in range(2)], {"k": value(depth - 1)}]
+            if depth
+            else scalars
+        )
 
     for _ in range(300):
         result = value(3)
@@ -628,7 +803,9 @@ def test_results_and_errors_survive_the_journal():
 
 
 @pytest.mark.parametrize(("top", "is_fulfilled"), [(30, True), (70, False)])
-def test_without_records_a_start_during_a_run_is_fulfilled_only_with_the_same_parameters(top, is_fulfilled):
+def test_without_records_a_start_during_a_run_is_fulfilled_only_with_the_same_parameters(
+    top, is_fulfilled
+):
     runs, starts = [], []
 
     def bake(self, lab):

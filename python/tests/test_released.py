@@ -1,4 +1,6 @@
-"""Compatibility with releases: this package keeps their public API, and their packages and runs work with this build's nodes."""
+"""Compatibility with releases: this package keeps their public API, and their packages and runs
+work with this build's nodes.
+"""
 
 import contextlib
 import os
@@ -18,7 +20,8 @@ import labkeeper
 
 # The environment variables that override the paths of the released wheels.
 WHEELS = {"0.2.0": "LABKEEPER_RELEASED_0_2_WHEEL", "0.3.0": "LABKEEPER_RELEASED_0_3_WHEEL"}
-# The site time at which the node in run.tar.xz was killed, and the random amount that its run had drawn.
+# The site time at which the node in run.tar.xz was killed, and the random amount that its run had
+# drawn.
 RUN_KILLED_UNIX_MS, RUN_AMOUNT = 1_798_528_143_100, 298_099
 
 SCRIPT = """
@@ -59,12 +62,15 @@ async def main():
         assert await lab.set(LEVEL, 3, wait="verified") and LEVEL in await anext(lab.watch(LEVEL))
 
 asyncio.run(main())
-"""
+"""  # noqa: E501
 
 
 def old_package(version: str, folder: Path) -> dict[str, str]:
     """Unpacks a released wheel, and returns the environment in which Python imports it."""
-    chosen, built = os.environ.get(WHEELS[version]), ROOT / f"target/released/labkeeper-{version}-py3-none-any.whl"
+    chosen, built = (
+        os.environ.get(WHEELS[version]),
+        ROOT / f"target/released/labkeeper-{version}-py3-none-any.whl",
+    )
     if not chosen and not built.exists():
         pytest.skip(f"it needs the wheel of version {version}; run `make released`")
     with zipfile.ZipFile(chosen or built) as archive:
@@ -79,29 +85,48 @@ def test_released_api_is_kept_and_gains_no_required_parameter() -> None:
         released = set(record.read_text().splitlines())
         removed = sorted(line for line in released - current if " requires " not in line)
         assert not removed, f"these are public since {record}: keep them, and add new names instead"
-        required = sorted(line for line in current - released if " requires " in line and line.partition(" ")[0] in released)
+        required = sorted(
+            line
+            for line in current - released
+            if " requires " in line and line.partition(" ")[0] in released
+        )
         assert not required, f"programs written for {record} do not pass these: give them a default"
 
 
 @pytest.mark.parametrize("version", WHEELS)
-def test_released_client_works_with_authentication(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_released_client_works_with_authentication(
+    version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     package = old_package(version, tmp_path)
     with Site(tmp_path, on_free_ports(LAB), nodes=1, node_toml=LONG_LEASE, closed=True) as site:
         monkeypatch.setenv("LABKEEPER_CREDENTIALS", site.env["LABKEEPER_CREDENTIALS"])
         settled(site).close()
-        subprocess.run([sys.executable, "-c", SCRIPT, version], env=site.env | package, cwd=tmp_path, check=True, timeout=120)
+        subprocess.run(
+            [sys.executable, "-c", SCRIPT, version],
+            env=site.env | package,
+            cwd=tmp_path,
+            check=True,
+            timeout=120,
+        )
 
 
 @pytest.mark.parametrize("version", WHEELS)
-def test_a_driver_that_a_release_installed_runs_under_this_build(version: str, tmp_path: Path) -> None:
-    """An installed driver has its own copy of the package, which an upgrade of the node does not replace."""
+def test_a_driver_that_a_release_installed_runs_under_this_build(
+    version: str, tmp_path: Path
+) -> None:
+    """An installed driver has its own copy of the package, which an upgrade of the node does not
+    replace.
+    """
     env = {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}
     tool("install", RIG.folder, **env, **old_package(version, tmp_path))
     [runtime] = tmp_path.glob("drivers/*/runtime/labkeeper/__init__.py")
     assert f'__version__ = "{version}"' in runtime.read_text()
     with recorder() as instrument:
         text = site_toml(valve=("Valve", f"tcp://{instrument.address}"), sums=("Sums", "none"))
-        with Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE, env=env) as site, labkeeper.Lab(site.endpoints, timeout=30) as lab:
+        with (
+            Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE, env=env) as site,
+            labkeeper.Lab(site.endpoints, timeout=30) as lab,
+        ):
             good(lab, "hall/valve/level")
             lab.set("hall/valve/level", 42, wait="verified")
             good(lab, "hall/sums/doubled", lambda doubled: doubled == 84)
@@ -113,14 +138,26 @@ def test_a_driver_that_a_release_installed_runs_under_this_build(version: str, t
 @pytest.mark.filterwarnings("ignore::labkeeper.ClockWarning")
 @pytest.mark.parametrize("runtime", ["0.3.0", "current"])
 def test_run_of_0_3_0_resumes_without_repeating_a_write(runtime: str, tmp_path: Path) -> None:
-    """The run's first steps are in a snapshot, and the others in the log. The program is `dosing/dosing.py` in the archive."""
+    """The run's first steps are in a snapshot, and the others in the log. The program is
+    `dosing/dosing.py` in the archive.
+    """
     package = {} if runtime == "current" else old_package(runtime, tmp_path)
-    subprocess.run(["tar", "-xf", ROOT / "tests/released/0.3.0/run.tar.xz", "-C", tmp_path], check=True)
+    subprocess.run(
+        ["tar", "-xf", ROOT / "tests/released/0.3.0/run.tar.xz", "-C", tmp_path], check=True
+    )
     drivers, clock = {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")}, tmp_path / "clock"
     tool("install", tmp_path / "dosing", **drivers, **package)
     # The clock continues from the kill, so the unfinished wait has not timed out.
-    clock.write_text(f"rate = 1.0\nstep_ms = {RUN_KILLED_UNIX_MS - time.time_ns() // 1_000_000}\nstamps = true\n")
-    site = Site(tmp_path, "", nodes=1, node_toml=LONG_LEASE, env=drivers | {"LABKEEPER_CLOCK_FILE": str(clock)})
+    clock.write_text(
+        f"rate = 1.0\nstep_ms = {RUN_KILLED_UNIX_MS - time.time_ns() // 1_000_000}\nstamps = true\n"
+    )
+    site = Site(
+        tmp_path,
+        "",
+        nodes=1,
+        node_toml=LONG_LEASE,
+        env=drivers | {"LABKEEPER_CLOCK_FILE": str(clock)},
+    )
     with contextlib.ExitStack() as stack:
         # Entering the site would initialize a new one.
         stack.push(site).nodes["lab-a"].start()
@@ -128,7 +165,16 @@ def test_run_of_0_3_0_resumes_without_repeating_a_write(runtime: str, tmp_path: 
         good(lab, "hall/dosing/step", lambda step: "hall/dosing/stage" in step)
         stored = lab.program_run("dosing")
         assert (stored.id, stored.state) == ("10e148a0-1b10-48b2-8d7a-3b1ff4148506", "running")
-        assert [step.kind for step in stored.steps] == ["once", "step", "once", "sleep", "until", "once", "until", "resume"]
+        assert [step.kind for step in stored.steps] == [
+            "once",
+            "step",
+            "once",
+            "sleep",
+            "until",
+            "once",
+            "until",
+            "resume",
+        ]
         assert good(lab, "hall/pump/received") == ""
 
         lab.set("hall/dosing/stage", 2, wait="verified")

@@ -32,9 +32,15 @@ def test_restricted_measurement_needs_operate_obeys_locks_and_is_audited(tmp_pat
 
         def client(name, grant):
             token = site.json("token", "create", name, grant, "--site")["token"]
-            return labkeeper.connect(site.endpoints, token=token, ca=site.nodes["lab-a"].data / "keys/ca.crt", timeout=60)
+            return labkeeper.connect(
+                site.endpoints, token=token, ca=site.nodes["lab-a"].data / "keys/ca.crt", timeout=60
+            )
 
-        ann, bob, viewer = client("ann", "operator"), client("bob", "operator"), client("v", "viewer")
+        ann, bob, viewer = (
+            client("ann", "operator"),
+            client("bob", "operator"),
+            client("v", "viewer"),
+        )
         until(lambda: viewer.get("hall/camera/cold").is_good, "the device is read")
         assert viewer.measure("hall/camera/cold").is_good
         for outsider in (viewer, client("o", "operator@segment/office")):
@@ -46,4 +52,8 @@ def test_restricted_measurement_needs_operate_obeys_locks_and_is_audited(tmp_pat
                 bob.measure(COUNTS)
             assert viewer.get(COUNTS).value is None, "a refused measurement has read the device"
             assert ann.measure(COUNTS).is_good
-        assert [row["by"] for row in site.json("audit", "ls") if (row["action"], row["target"]) == ("permit", COUNTS)] == ["token:ann"]
+        assert [
+            row["by"]
+            for row in site.json("audit", "ls")
+            if (row["action"], row["target"]) == ("permit", COUNTS)
+        ] == ["token:ann"]

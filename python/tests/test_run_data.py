@@ -60,10 +60,19 @@ def test_invalid_value_is_refused_at_once_and_leaves_no_part_of_its_row(value, e
 
 def test_units_come_from_readings_pairs_and_quantities_and_an_uncertain_reading_is_marked():
     buffer = RowBuffer()
-    for value in (scalar(1, "uncertain:stale"), (2.5, "K"), pint.Quantity(3, "K"), (pint.Quantity(4_000, "mK"), "K"), np.float32(5), None):
+    for value in (
+        scalar(1, "uncertain:stale"),
+        (2.5, "K"),
+        pint.Quantity(3, "K"),
+        (pint.Quantity(4_000, "mK"), "K"),
+        np.float32(5),
+        None,
+    ):
         buffer.add(to_cells({"t": value}, 0))
     data = stored(buffer)
-    assert np.array_equal(data["t"], [1, 2.5, 3, 4, 5, np.nan], equal_nan=True) and data.units == {"t": "K"}
+    assert np.array_equal(data["t"], [1, 2.5, 3, 4, 5, np.nan], equal_nan=True) and data.units == {
+        "t": "K"
+    }
     assert data["t.quality"].tolist() == ["uncertain:stale", *[None] * 5]
 
 
@@ -76,7 +85,9 @@ def test_masked_element_is_an_empty_cell():
 
 @contextlib.contextmanager
 def ctrl_c_at(moment):
-    """Raises `KeyboardInterrupt` at one point where Python handles signals: the start of a function, or the end of a built-in call."""
+    """Raises `KeyboardInterrupt` at one point where Python handles signals: the start of a
+    function, or the end of a built-in call.
+    """
     moments = itertools.count()
 
     def interrupt(frame, event, argument):
@@ -105,7 +116,10 @@ def test_ctrl_c_at_any_moment_leaves_whole_rows():
         data = stored(buffer)
         assert len(data) == buffer.row_count
         for name in cells:
-            assert len(data[name]) == len(data) and (data[name] == data[name][0]).all(), (moment, name)
+            assert len(data[name]) == len(data) and (data[name] == data[name][0]).all(), (
+                moment,
+                name,
+            )
     assert row_counts >= set(range(5)), "the moments cover two batches"
 
 
@@ -128,7 +142,10 @@ def test_each_row_is_recorded_once_and_at_its_setpoint_wherever_the_run_is_kille
 
     cls, tags = program(run), {RESISTANCE: lambda simulation: simulation.value(TARGET) * 10}
     report = run_program(cls, kill_at="each step", tags=tags)
-    assert (column(report, "resistance"), column(report, "inner")) == ([10] * 3 + [20] * 3, [1, -1, 2, -2])
+    assert (column(report, "resistance"), column(report, "inner")) == (
+        [10] * 3 + [20] * 3,
+        [1, -1, 2, -2],
+    )
     assert any("rows" in kill for kill in report.kills)
     for first in range(1, len(report.kills) + 1):
         for second in (first, first + 2):
@@ -146,7 +163,12 @@ def test_rows_after_a_polling_loop_are_kept_when_the_replay_leaves_it_at_once():
             self.record(reached=limit)
             self.sleep(10)
 
-    report = resumed(program(run), "after storing the rows from 5", tags={TEMPERATURE: lambda simulation: simulation.time}, downtime=100)
+    report = resumed(
+        program(run),
+        "after storing the rows from 5",
+        tags={TEMPERATURE: lambda simulation: simulation.time},
+        downtime=100,
+    )
     assert column(report, "reached") == [20, 200]
     assert column(report, "t") == pytest.approx([*range(0, 12, 2), *range(120, 200, 2)], abs=0.1)
 
@@ -199,7 +221,11 @@ def test_run_whose_rows_cannot_be_stored_switches_off_and_fails(monkeypatch):
 
 
 def test_resumed_run_whose_rows_are_missing_switches_off_and_fails():
-    report = resumed(Guarded, "at the start of*heat 200", during_downtime=lambda killed: killed.site.appends.clear())
+    report = resumed(
+        Guarded,
+        "at the start of*heat 200",
+        during_downtime=lambda killed: killed.site.appends.clear(),
+    )
     assert (report.state, report.writes[-1].value, report.rows) == ("failed", 0, [])
     assert "have 0 of 1 rows" in report.message
 
@@ -220,6 +246,8 @@ def test_array_recorder_with_a_relative_folder_records_into_the_programs_run(tmp
             recorder.add(lab.measure(RESISTANCE))
 
     monkeypatch.chdir(tmp_path)
-    report = run_program(program(run), kill_at="each step", tags={TEMPERATURE: 4.2, RESISTANCE: 50.0})
+    report = run_program(
+        program(run), kill_at="each step", tags={TEMPERATURE: 4.2, RESISTANCE: 50.0}
+    )
     assert report.rows == [{"a/b/c": [0, 1, 2], "temperature": 4.2}, {RESISTANCE: 50}]
     assert not list(tmp_path.iterdir())

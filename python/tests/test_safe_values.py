@@ -18,7 +18,10 @@ CODE = Code(Path(__file__).parent / "heaters")
 POWER = "hall/heater/power"
 # On a loaded machine, the default timing causes elections, and these would end a lease too early.
 SLOW_ELECTIONS = '[timing]\nheartbeat = "250ms"\nelection_timeout = ["1s", "1500ms"]\n'
-INTERLOCK = f'[interlocks.door]\nstage = "interlock"\nrequire = "hall/door/closed"\nmax_age = "5m"\ntags = ["{POWER}"]\n'
+INTERLOCK = (
+    '[interlocks.door]\nstage = "interlock"\nrequire = "hall/door/closed"\nmax_age = "5m"\n'
+    f'tags = ["{POWER}"]\n'
+)
 
 
 @pytest.fixture(scope="module")
@@ -35,11 +38,21 @@ def start(tmp_path, env):
 
         def start(nodes=1, timing=LONG_LEASE, edit=str, **heater_keys):
             text = HEAD
-            keys = {"segment": "hall", "driver": "python", "code": CODE.title, "digest": CODE.digest(), "link": "own"}
+            keys = {
+                "segment": "hall",
+                "driver": "python",
+                "code": CODE.title,
+                "digest": CODE.digest(),
+                "link": "own",
+            }
             keys |= {"poll": "200ms", "timeout": "20s", "settings": {"folder": str(tmp_path)}}
             for cls, more in [("Door", {}), ("Heater", heater_keys)]:
-                text, _ = update_site(text, cls.lower(), keys | {"class": cls} | more, tags(CODE.load(cls)))
-            site = stack.enter_context(Site(tmp_path, edit(text + INTERLOCK), nodes=nodes, env=env, node_toml=timing))
+                text, _ = update_site(
+                    text, cls.lower(), keys | {"class": cls} | more, tags(CODE.load(cls))
+                )
+            site = stack.enter_context(
+                Site(tmp_path, edit(text + INTERLOCK), nodes=nodes, env=env, node_toml=timing)
+            )
             wait_until_healthy(site)
             return site, stack.enter_context(labkeeper.Lab(site.endpoints, actor="ann", timeout=30))
 
@@ -47,7 +60,13 @@ def start(tmp_path, env):
 
 
 def wait_until_healthy(site):
-    until(lambda: json.loads(site.cli("interlocks", "ls", "--json"))["interlocks"][0]["state"] == "healthy", "the interlock is healthy")
+    until(
+        lambda: (
+            json.loads(site.cli("interlocks", "ls", "--json"))["interlocks"][0]["state"]
+            == "healthy"
+        ),
+        "the interlock is healthy",
+    )
 
 
 def power(folder):
@@ -60,7 +79,10 @@ def trip(folder):
 
 
 def active(lab, kind):
-    return next((alarm for alarm in lab.alarms() if alarm.name == f"system/{kind}/heater" and alarm.active), None)
+    return next(
+        (alarm for alarm in lab.alarms() if alarm.name == f"system/{kind}/heater" and alarm.active),
+        None,
+    )
 
 
 def test_driver_that_never_completes_a_reading_gets_its_safe_value(start, tmp_path):
@@ -95,7 +117,9 @@ def test_safe_value_interrupts_an_action_that_blocks_the_driver(start, tmp_path)
 
 
 @pytest.mark.parametrize("is_taken_over", [False, True])
-def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(start, tmp_path, is_taken_over):
+def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(
+    start, tmp_path, is_taken_over
+):
     site, lab = start()
     good(lab, POWER)
     ramp = lab.set(POWER, 5_000, ramp_per_s=1, wait="committed")
@@ -104,7 +128,10 @@ def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(start, 
     # This reading follows the last step, which must not meet the trip.
     lab.measure(POWER)
     trip(tmp_path)
-    until(lambda: site.json("interlocks", "ls")["interlocks"][0]["state"] == "tripped", "the trip is reported")
+    until(
+        lambda: site.json("interlocks", "ls")["interlocks"][0]["state"] == "tripped",
+        "the trip is reported",
+    )
     (tmp_path / "open").unlink()
     wait_until_healthy(site)
     if is_taken_over:
@@ -113,7 +140,10 @@ def test_ramp_that_was_paused_during_a_trip_does_not_undo_the_safe_value(start, 
         good(lab, POWER)
     with pytest.raises(AssertionError, match="no ramp in progress"):
         site.cli("ramp", "resume", POWER)
-    until(lambda: lab.command(ramp.id).state == "failed" or power(tmp_path), "the ramp fails or continues")
+    until(
+        lambda: lab.command(ramp.id).state == "failed" or power(tmp_path),
+        "the ramp fails or continues",
+    )
     assert power(tmp_path) == 0
 
 
@@ -145,7 +175,10 @@ def test_safe_value_outlasts_a_short_trip_and_is_audited_without_a_response(star
     good(lab, POWER)
     for name in ("busy", "mute", "open"):
         (tmp_path / name).touch()
-    until(lambda: site.json("interlocks", "ls")["interlocks"][0]["state"] == "tripped", "the interlock trips")
+    until(
+        lambda: site.json("interlocks", "ls")["interlocks"][0]["state"] == "tripped",
+        "the interlock trips",
+    )
     (tmp_path / "open").unlink()
     wait_until_healthy(site)
     (tmp_path / "busy").unlink()
@@ -155,11 +188,17 @@ def test_safe_value_outlasts_a_short_trip_and_is_audited_without_a_response(star
 
 def protect(text):
     text = text.replace('stage = "interlock"', 'stage = "protect"')
-    return re.sub(r"(safe = [\d.]+)(\n?)", lambda found: f'{found[1]}{found[2] or ", "}takeover = "reassert"{found[2]}', text)
+    return re.sub(
+        r"(safe = [\d.]+)(\n?)",
+        lambda found: f'{found[1]}{found[2] or ", "}takeover = "reassert"{found[2]}',
+        text,
+    )
 
 
 def die_after_safe_write(site, lab, folder):
-    """Leaves the same state as an owner that has written the safe value, and has reported nothing."""
+    """Leaves the same state as an owner that has written the safe value, and has reported
+    nothing.
+    """
     pid = good(lab, "hall/heater/pid")
     site.nodes["lab-a"].kill()
     until(lambda: state_of(pid) == "Z", "the driver has ended")
@@ -172,9 +211,17 @@ def test_trip_that_was_never_reported_latches_and_the_output_stays_off(start, tm
     site, lab = start(edit=protect)
     good(lab, POWER)
     command = lab.set(POWER, 5_000, ramp_per_s=1 if is_ramp else None, wait="committed")
-    until(lambda: lab.command(command.id).state == ("dispatched" if is_ramp else "verified"), "the heater is on")
+    until(
+        lambda: lab.command(command.id).state == ("dispatched" if is_ramp else "verified"),
+        "the heater is on",
+    )
     die_after_safe_write(site, lab, tmp_path)
-    until(lambda: power(tmp_path) or site.json("interlocks", "ls")["interlocks"][0]["state"] == "latched", "it latches or heats")
+    until(
+        lambda: (
+            power(tmp_path) or site.json("interlocks", "ls")["interlocks"][0]["state"] == "latched"
+        ),
+        "it latches or heats",
+    )
     assert set(map(float, (tmp_path / "writes").read_text().split())) == {0}
     site.cli("interlocks", "reset", "door")
     wait_until_healthy(site)
@@ -183,7 +230,9 @@ def test_trip_that_was_never_reported_latches_and_the_output_stays_off(start, tm
 
 
 def test_output_that_is_still_on_shows_that_there_was_no_trip(start, tmp_path):
-    site, lab = start(edit=lambda text: protect(text).replace(f'["{POWER}"]', f'["{POWER}", "hall/heater/fan"]'))
+    site, lab = start(
+        edit=lambda text: protect(text).replace(f'["{POWER}"]', f'["{POWER}", "hall/heater/fan"]')
+    )
     good(lab, POWER)
     lab.set(POWER, 70, wait="verified")
     die_after_safe_write(site, lab, tmp_path)
@@ -193,12 +242,17 @@ def test_output_that_is_still_on_shows_that_there_was_no_trip(start, tmp_path):
 
 
 def test_ramp_does_not_restart_from_a_safe_value_that_was_never_reported(start, tmp_path):
-    site, lab = start(edit=lambda text: text.replace("[site]\n", "[site]\nresume_unattended = true\n"))
+    site, lab = start(
+        edit=lambda text: text.replace("[site]\n", "[site]\nresume_unattended = true\n")
+    )
     good(lab, POWER)
     ramp = lab.set(POWER, 5_000, ramp_per_s=1, wait="committed")
     until(lambda: lab.command(ramp.id).state == "dispatched", "the ramp runs")
     die_after_safe_write(site, lab, tmp_path)
-    until(lambda: lab.command(ramp.id).state == "failed" or power(tmp_path), "the ramp fails or continues")
+    until(
+        lambda: lab.command(ramp.id).state == "failed" or power(tmp_path),
+        "the ramp fails or continues",
+    )
     assert power(tmp_path) == 0
 
 
@@ -211,7 +265,11 @@ def test_ramp_that_is_found_at_its_safe_value_waits_for_an_operator(start, tmp_p
     until(lambda: power(tmp_path) > 1, "the ramp runs")
     die_after_safe_write(site, lab, tmp_path)
     until(
-        lambda: power(tmp_path) or any(item["state"] == "paused" for item in site.json("outage")["work"]), "the ramp is paused or continues"
+        lambda: (
+            power(tmp_path)
+            or any(item["state"] == "paused" for item in site.json("outage")["work"])
+        ),
+        "the ramp is paused or continues",
     )
     wait_until_healthy(site)
     assert power(tmp_path) == 0
@@ -227,7 +285,10 @@ def test_takeover_policy_waits_for_the_first_verdict(start, tmp_path):
     (tmp_path / "writes").write_text("30\n")
     (tmp_path / "unreadable").touch()
     site.nodes["lab-a"].start()
-    until(lambda: "0 of 1 match their setpoints" in site.cli("audit", "ls"), "the heater is reconciled")
+    until(
+        lambda: "0 of 1 match their setpoints" in site.cli("audit", "ls"),
+        "the heater is reconciled",
+    )
     (tmp_path / "unreadable").unlink()
     until(lambda: power(tmp_path) == 70, "the setpoint is written again")
 
@@ -237,12 +298,19 @@ def test_successor_raises_the_alarm_for_a_lost_lease_that_was_never_reported(sta
     good(lab, POWER)
     lab.set(POWER, 70, wait="verified")
     die_after_safe_write(site, lab, tmp_path)
-    assert "found at its safe value" in until(lambda: active(lab, "lease-loss"), "the alarm is raised").text
+    assert (
+        "found at its safe value"
+        in until(lambda: active(lab, "lease-loss"), "the alarm is raised").text
+    )
 
 
 @pytest.mark.parametrize("blocker", ["nothing", "action", "getter"])
 def test_safe_value_after_a_lost_lease_is_audited_and_alarmed(start, tmp_path, blocker):
-    site, lab = start(nodes=3, timing=SLOW_ELECTIONS + 'lease = "9s"\nwrite_timeout = "2s"\nguard = "3s"', on_lease_loss="safe")
+    site, lab = start(
+        nodes=3,
+        timing=SLOW_ELECTIONS + 'lease = "9s"\nwrite_timeout = "2s"\nguard = "3s"',
+        on_lease_loss="safe",
+    )
     good(lab, POWER)
     lab.set(POWER, 70, wait="verified")
     site.wait_for_sessions()
@@ -264,8 +332,13 @@ def test_safe_value_after_a_lost_lease_is_audited_and_alarmed(start, tmp_path, b
 
 
 def test_lease_that_ends_while_a_driver_closes_is_alarmed_and_control_returns(start, tmp_path):
-    # The safe values are due at most 1.5 s after the last renewal, which is within the 2 s that `close()` may take.
-    site, lab = start(nodes=3, timing=SLOW_ELECTIONS + 'lease = "7500ms"\nwrite_timeout = "3s"\nguard = "4s"', on_lease_loss="safe")
+    # The safe values are due at most 1.5 s after the last renewal, which is within the 2 s that
+    # `close()` may take.
+    site, lab = start(
+        nodes=3,
+        timing=SLOW_ELECTIONS + 'lease = "7500ms"\nwrite_timeout = "3s"\nguard = "4s"',
+        on_lease_loss="safe",
+    )
     pid = good(lab, "hall/heater/pid")
     site.wait_for_sessions()
     owner = site.owner("hall")
@@ -288,5 +361,7 @@ def test_lease_that_ends_while_a_driver_closes_is_alarmed_and_control_returns(st
 def test_effect_that_the_lease_cannot_cover_gets_a_warning_and_an_alarm(start, tmp_path):
     site, lab = start(timing='[timing]\nlease = "6880ms"\nrenew = "3s"', effect="900ms")
     (tmp_path / "new.toml").write_text(site.text.replace("900ms", "890ms"))
-    assert "the lease of lab-a allows 880ms" in site.cli("site", "apply", tmp_path / "new.toml", "--json")
+    assert "the lease of lab-a allows 880ms" in site.cli(
+        "site", "apply", tmp_path / "new.toml", "--json"
+    )
     until(lambda: active(lab, "not-writable"), "the alarm is raised")

@@ -71,7 +71,9 @@ def processes_in(directory):
     found = []
     for file in Path("/proc").glob("[0-9]*/cmdline"):
         with contextlib.suppress(OSError):
-            found += [command] if str(directory) in (command := file.read_text(errors="replace")) else []
+            found += (
+                [command] if str(directory) in (command := file.read_text(errors="replace")) else []
+            )
     return found
 
 
@@ -84,19 +86,42 @@ def test_users_site_runs_with_twins_and_contacts_none_of_its_addresses(tmp_path)
     with socket.create_server(("127.0.0.1", 0)) as real:
         address = f"127.0.0.1:{real.getsockname()[1]}"
         own = ("Valve", "own", {"settings": {"cable": address}})
-        text = site_toml(HEAD + DEVICES.replace("REAL", address), valve=("Valve", "tcp://127.0.0.1:3"), wired=own, stray=own)
+        text = site_toml(
+            HEAD + DEVICES.replace("REAL", address),
+            valve=("Valve", "tcp://127.0.0.1:3"),
+            wired=own,
+            stray=own,
+        )
         (tmp_path / "site.toml").write_text(text.replace(RIG.digest(), "0" * 32))
         (tmp_path / "tests").mkdir()
-        (tmp_path / "tests/test_lab.py").write_text(USER_TESTS.replace("RIG", repr(str(RIG.folder))))
-        command = [sys.executable, "-m", "pytest", "-p", "labkeeper._pytest_site", "--strict-markers", "--basetemp", tmp_path / "temp"]
+        (tmp_path / "tests/test_lab.py").write_text(
+            USER_TESTS.replace("RIG", repr(str(RIG.folder)))
+        )
+        command = [
+            sys.executable,
+            "-m",
+            "pytest",
+            "-p",
+            "labkeeper._pytest_site",
+            "--strict-markers",
+            "--basetemp",
+            tmp_path / "temp",
+        ]
         env = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "LABKEEPER_ENDPOINTS": address}
-        output = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True).stdout
+        output = subprocess.run(
+            command, cwd=tmp_path, env=env, capture_output=True, text=True
+        ).stdout
         assert "2 passed" in output and "stray is not simulated" in output, output
-        assert not select.select([real], [], [], 0)[0], "a connection is waiting at the real address"
+        assert not select.select([real], [], [], 0)[0], (
+            "a connection is waiting at the real address"
+        )
     until(lambda: not processes_in(tmp_path), "every process has exited")
 
 
-@pytest.mark.parametrize(("platform", "remedy"), [("linux", "labkeeper[node]"), ("win32", "only on Linux"), ("darwin", "only on Linux")])
+@pytest.mark.parametrize(
+    ("platform", "remedy"),
+    [("linux", "labkeeper[node]"), ("win32", "only on Linux"), ("darwin", "only on Linux")],
+)
 def test_missing_program_has_a_remedy_for_the_platform(platform, remedy, monkeypatch, tmp_path):
     monkeypatch.delenv("LABKEEPER_BIN")
     monkeypatch.setattr("shutil.which", lambda _: None)
@@ -129,12 +154,24 @@ def take(stream, is_enough):
 
 
 def good_samples(batches):
-    return [(sample.time, sample.value) for batch in batches for sample in batch if sample.tag == OVEN and sample.quality == "good"]
+    return [
+        (sample.time, sample.value)
+        for batch in batches
+        for sample in batch
+        if sample.tag == OVEN and sample.quality == "good"
+    ]
 
 
-def test_example_of_the_docs_passes_and_a_follower_of_the_killed_node_gets_every_sample_once(tmp_path):
+def test_example_of_the_docs_passes_and_a_follower_of_the_killed_node_gets_every_sample_once(
+    tmp_path,
+):
     example = {}
-    exec(re.search(r"```python\n(.*?)```", (ROOT / "docs/guides/python-testing.md").read_text(), re.DOTALL)[1], example)
+    exec(
+        re.search(
+            r"```python\n(.*?)```", (ROOT / "docs/guides/python-testing.md").read_text(), re.DOTALL
+        )[1],
+        example,
+    )
     with Site(tmp_path) as site:
         owner = site.owner("furnace")
         site.lab.set("furnace/furnace-1/heaters_enabled", True)
@@ -153,12 +190,24 @@ def test_example_of_the_docs_passes_and_a_follower_of_the_killed_node_gets_every
         def passed_the_takeover(batches):
             return any(time > ended for time, _ in good_samples(batches))
 
-        for after in (take(stream, passed_the_takeover), take(site.lab.follow("furnace/**", before[-1].position), passed_the_takeover)):
+        for after in (
+            take(stream, passed_the_takeover),
+            take(site.lab.follow("furnace/**", before[-1].position), passed_the_takeover),
+        ):
             followed = good_samples(before + after)
-            until(lambda: site.lab.history(OVEN).to_pandas().time.max() >= followed[-1][0], "the node has the samples")  # noqa: B023
+            until(
+                lambda: site.lab.history(OVEN).to_pandas().time.max() >= followed[-1][0],  # noqa: B023
+                "the node has the samples",
+            )
             rows = site.lab.history(OVEN).to_pandas().query("quality == 'good'")
-            recorded = {(time.to_pydatetime(), value) for time, value in zip(rows.time, rows.value, strict=True) if time <= followed[-1][0]}
-            gaps = [gap for batch in after for gap in batch.gaps if gap.tag == OVEN and gap.end > began]
+            recorded = {
+                (time.to_pydatetime(), value)
+                for time, value in zip(rows.time, rows.value, strict=True)
+                if time <= followed[-1][0]
+            }
+            gaps = [
+                gap for batch in after for gap in batch.gaps if gap.tag == OVEN and gap.end > began
+            ]
             assert "no_owner" in [gap.reason for gap in gaps]
             assert len(set(followed)) == len(followed) and recorded <= set(followed)
             # The killed node may have sent samples that it had not yet replicated.
@@ -173,8 +222,13 @@ def test_invalid_site_file_is_refused_with_its_own_line(tmp_path):
 
 def test_simulated_configuration_has_no_original_address_and_keeps_shared_ones_shared():
     original = tomllib.loads((ROOT / "deploy/example/site.toml").read_text())
-    original["devices"] |= {name: {"driver": "modbus-tcp", "address": "plc.example.org:502"} for name in ("a", "b")}
-    original |= {"notify": {"pager": {"webhook": "https://example.org"}}, "mail": {"server": "mail.example.org:25"}}
+    original["devices"] |= {
+        name: {"driver": "modbus-tcp", "address": "plc.example.org:502"} for name in ("a", "b")
+    }
+    original |= {
+        "notify": {"pager": {"webhook": "https://example.org"}},
+        "mail": {"server": "mail.example.org:25"},
+    }
     ports = iter(range(1, 100))
     site = _config.simulate(original, lambda: f"127.0.0.1:{next(ports)}", None).site
     assert site["devices"]["a"] == site["devices"]["b"] and not {"notify", "mail"} & site.keys()
@@ -185,9 +239,18 @@ def test_simulated_configuration_has_no_original_address_and_keeps_shared_ones_s
 
 
 def test_devices_without_a_simulator_lose_their_address_and_secrets():
-    plc = {"driver": "opcua", "address": "plc.example.org:4840", "fingerprint": "sha256:00", "certificate": {"secret": "plant"}}
+    plc = {
+        "driver": "opcua",
+        "address": "plc.example.org:4840",
+        "fingerprint": "sha256:00",
+        "certificate": {"secret": "plant"},
+    }
     simulation = _config.simulate({"devices": {"plc": plc}}, lambda: "127.0.0.1:1", None)
-    assert simulation.site["devices"]["plc"] == {"driver": "opcua", "address": "127.0.0.1:1", "security": "none"}
+    assert simulation.site["devices"]["plc"] == {
+        "driver": "opcua",
+        "address": "127.0.0.1:1",
+        "security": "none",
+    }
     assert simulation.unsimulated == {"plc": "there is no simulator for OPC UA devices"}
 
 
@@ -199,7 +262,9 @@ def test_any_document_survives_being_written_as_toml():
 
     def value(depth):
         if depth < 7 and rng.random() < 0.6:
-            return rng.choice([table, lambda depth: [value(depth) for _ in range(rng.randrange(3))]])(depth + 1)
+            return rng.choice(
+                [table, lambda depth: [value(depth) for _ in range(rng.randrange(3))]]
+            )(depth + 1)
         return rng.choice([text(), True, -(2**63), 1e-7, 1e300, float("-inf")])
 
     def table(depth):

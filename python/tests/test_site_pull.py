@@ -35,15 +35,23 @@ def site(tmp_path_factory):
 
 
 def post(site, path, body):
-    return json.loads(http(site.nodes["lab-a"].http_port, "POST", f"/api/v1/site/{path}", json.dumps(body))[1])
+    return json.loads(
+        http(site.nodes["lab-a"].http_port, "POST", f"/api/v1/site/{path}", json.dumps(body))[1]
+    )
 
 
 @pytest.mark.parametrize(
     "edits",
     [
-        pytest.param([(HOT, None), (HOT, {"name": "hot", "type": "hi", "limit": 70, "priority": "high"})], id="replaced"),
+        pytest.param(
+            [(HOT, None), (HOT, {"name": "hot", "type": "hi", "limit": 70, "priority": "high"})],
+            id="replaced",
+        ),
         pytest.param([(f"{HOT}.limit", 80), (HOT, None)], id="changed and removed"),
-        pytest.param([(f"{HOT}.limit", 80), (TITLE, "B"), (f"{HOT}.limit", 90), (f"{HOT}.limit", 70)], id="undone and changed"),
+        pytest.param(
+            [(f"{HOT}.limit", 80), (TITLE, "B"), (f"{HOT}.limit", 90), (f"{HOT}.limit", 70)],
+            id="undone and changed",
+        ),
     ],
 )
 def test_older_file_is_refused_until_one_pull_takes_all_edits(site, tmp_path, edits):
@@ -52,7 +60,11 @@ def test_older_file_is_refused_until_one_pull_takes_all_edits(site, tmp_path, ed
     site.cli("site", "apply", file, "--overwrite")
     for key, value in edits:
         edit = {"path": key.split("."), "json": "" if value is None else json.dumps(value)}
-        assert post(site, "edit", {"baseVersion": post(site, "keys", {"path": ["site"]})["version"], "edits": [edit]})["version"]
+        assert post(
+            site,
+            "edit",
+            {"baseVersion": post(site, "keys", {"path": ["site"]})["version"], "edits": [edit]},
+        )["version"]
     with pytest.raises(AssertionError, match="would undo"):
         site.cli("site", "apply", file)
     file.write_text(FILE.replace('"Lab"', '"Hall"'))
@@ -62,11 +74,19 @@ def test_older_file_is_refused_until_one_pull_takes_all_edits(site, tmp_path, ed
 
 def test_viewer_pulls_everything_but_the_routes_that_are_hidden_from_viewers(tmp_path):
     text = FILE + '[notify.pager]\nwebhook = "http://127.0.0.1:1/k3y"\n'
-    with Site(tmp_path, text.replace('"A"', '"B"'), nodes=1, node_toml=LONG_LEASE, closed=True) as site:
+    with Site(
+        tmp_path, text.replace('"A"', '"B"'), nodes=1, node_toml=LONG_LEASE, closed=True
+    ) as site:
         (file := tmp_path / "mine.toml").write_text(text)
-        site.env["LABKEEPER_TOKEN"] = site.json("token", "create", "guest", "viewer", "--site")["token"]
+        site.env["LABKEEPER_TOKEN"] = site.json("token", "create", "guest", "viewer", "--site")[
+            "token"
+        ]
         pulled = site.json("site", "pull", file, "--all")
-        assert (len(pulled["changes"]), pulled["unapplied"], file.read_text()) == (1, [], text.replace('"A"', '"B"'))
+        assert (len(pulled["changes"]), pulled["unapplied"], file.read_text()) == (
+            1,
+            [],
+            text.replace('"A"', '"B"'),
+        )
 
 
 def test_probe_does_not_reach_the_instrument_behind_a_visa_link(site, tmp_path):

@@ -113,15 +113,32 @@ CHANNEL = """
 
 @pytest.fixture(scope="module")
 def hall(tmp_path_factory):
-    folder, env = tmp_path_factory.mktemp("axis"), {"LABKEEPER_DRIVERS": str(tmp_path_factory.mktemp("drivers"))}
+    folder, env = (
+        tmp_path_factory.mktemp("axis"),
+        {"LABKEEPER_DRIVERS": str(tmp_path_factory.mktemp("drivers"))},
+    )
     (folder / "pyproject.toml").write_text('[project]\nname = "axis"\nversion = "1"\n')
-    (folder / "axis.py").write_text(AXIS + "".join(CHANNEL.replace("N", str(number)) for number in range(CHANNELS)))
+    (folder / "axis.py").write_text(
+        AXIS + "".join(CHANNEL.replace("N", str(number)) for number in range(CHANNELS))
+    )
     tool("install", folder, **env)
     code, text = Code(folder), HEAD
     for cls, poll in (("Axis", "100ms"), ("Crate", "1m")):
-        keys = {"segment": "hall", "driver": "python", "code": code.title, "digest": code.digest(), "class": cls, "link": "own"}
-        text = update_site(text, cls.lower(), keys | {"poll": poll, "timeout": "20s"}, tags(code.load(cls)))[0]
-    with Site(tmp_path_factory.mktemp("site"), text, nodes=1, node_toml=LONG_LEASE, env=env) as site, settled(site) as site.lab:
+        keys = {
+            "segment": "hall",
+            "driver": "python",
+            "code": code.title,
+            "digest": code.digest(),
+            "class": cls,
+            "link": "own",
+        }
+        text = update_site(
+            text, cls.lower(), keys | {"poll": poll, "timeout": "20s"}, tags(code.load(cls))
+        )[0]
+    with (
+        Site(tmp_path_factory.mktemp("site"), text, nodes=1, node_toml=LONG_LEASE, env=env) as site,
+        settled(site) as site.lab,
+    ):
         yield site
 
 
@@ -144,7 +161,9 @@ def test_stop_ends_running_and_waiting_actions(hall, stopped):
     running, waiting = (hall.lab.run("hall/axis/home", wait="committed") for _ in range(2))
     until(lambda: hall.lab.command(running.id).progress, "the action runs")
     hall.lab.stop(stopped)
-    assert [hall.lab.command(command.id, wait="written").state for command in (running, waiting)] == ["cancelled"] * 2
+    assert [
+        hall.lab.command(command.id, wait="written").state for command in (running, waiting)
+    ] == ["cancelled"] * 2
 
 
 @pytest.mark.parametrize("tag", ["creep", "liar", "stepper", "unstoppable"])
@@ -166,16 +185,22 @@ def test_keys_survive_the_site_file_and_a_csv_file(hall, tmp_path):
 def test_burst_of_setpoints_is_verified(hall):
     async def main():
         lab = labkeeper.aio.connect(hall.endpoints, timeout=120)
-        return await asyncio.gather(*(lab.set(f"hall/crate/c{number}", 7) for number in range(CHANNELS)))
+        return await asyncio.gather(
+            *(lab.set(f"hall/crate/c{number}", 7) for number in range(CHANNELS))
+        )
 
-    assert {hall.lab.command(command.id, wait="verified").state for command in asyncio.run(main())} == {"verified"}
+    assert {
+        hall.lab.command(command.id, wait="verified").state for command in asyncio.run(main())
+    } == {"verified"}
 
 
 def test_set_on_a_terminal_fails_if_the_device_stops_responding(hall):
     screen, terminal = pty.openpty()
     try:
         command = [hall.program, "set", "hall/axis/level", "1", "--timeout", "10s"]
-        assert subprocess.run(command, env=hall.env, stdin=terminal, stdout=terminal).returncode == 1
+        assert (
+            subprocess.run(command, env=hall.env, stdin=terminal, stdout=terminal).returncode == 1
+        )
     finally:
         os.close(screen)
         os.close(terminal)

@@ -1,4 +1,6 @@
-"""Stops of a simulated Modbus device: without evidence, from another area, at a takeover, and beside a node of version 0.3."""
+"""Stops of a simulated Modbus device: without evidence, from another area, at a takeover, and
+beside a node of version 0.3.
+"""
 
 import asyncio
 import json
@@ -40,7 +42,9 @@ verify = {{ readback = "position", tolerance = 0, timeout = "1h" }}
 
 
 def is_halted(site):
-    return json.loads(http(site.plant.port, "GET", "/devices/axis/registers/holding/0?count=1")[1])["values"] == [1]
+    return json.loads(http(site.plant.port, "GET", "/devices/axis/registers/holding/0?count=1")[1])[
+        "values"
+    ] == [1]
 
 
 def start_ramp(lab, tag=PLAIN):
@@ -53,8 +57,16 @@ def start_ramp(lab, tag=PLAIN):
 def hall(tmp_path, monkeypatch):
     with Site(tmp_path, on_free_ports(AXIS), nodes=1, node_toml=LONG_LEASE, closed=True) as site:
         monkeypatch.setenv("LABKEEPER_CREDENTIALS", site.env["LABKEEPER_CREDENTIALS"])
-        token, ca = site.json("token", "create", "--site", "bob", "operator@segment/annex"), site.nodes["lab-a"].data / "keys/ca.crt"
-        with settled(site) as site.lab, labkeeper.connect(site.endpoints, token=token["token"], ca=ca, timeout=60) as site.neighbour:
+        token, ca = (
+            site.json("token", "create", "--site", "bob", "operator@segment/annex"),
+            site.nodes["lab-a"].data / "keys/ca.crt",
+        )
+        with (
+            settled(site) as site.lab,
+            labkeeper.connect(
+                site.endpoints, token=token["token"], ca=ca, timeout=60
+            ) as site.neighbour,
+        ):
             yield site
 
 
@@ -78,7 +90,9 @@ def test_bluesky_lets_a_plain_write_finish(hall, monkeypatch):
         await signal.connect()
         hall.plant.freeze()
         status = signal.set(5, timeout=60)
-        await asyncio.to_thread(until, lambda: hall.lab.read(PLAIN).setpoint, "the setpoint is committed")
+        await asyncio.to_thread(
+            until, lambda: hall.lab.read(PLAIN).setpoint, "the setpoint is committed"
+        )
         asyncio.get_running_loop().call_later(1, hall.plant.thaw)
         await signal.stop()
         await status
@@ -88,7 +102,10 @@ def test_bluesky_lets_a_plain_write_finish(hall, monkeypatch):
 
 def test_operator_of_another_area_stops_only_ramps(hall):
     move = hall.lab.set(TARGET, 9, wait="written")
-    for call, tag in [(hall.neighbour.run, HALT), *((hall.neighbour.stop, tag) for tag in (TARGET, HALT, PLAIN, KICK))]:
+    for call, tag in [
+        (hall.neighbour.run, HALT),
+        *((hall.neighbour.stop, tag) for tag in (TARGET, HALT, PLAIN, KICK)),
+    ]:
         with pytest.raises(labkeeper.Rejected, match="LAB8004"):
             call(tag)
     assert hall.lab.command(move.id).state == "written"
@@ -96,14 +113,18 @@ def test_operator_of_another_area_stops_only_ramps(hall):
     hall.neighbour.stop(PLAIN)
     with pytest.raises(labkeeper.NotStopped, match="halt was not run"):
         hall.neighbour.ramp(TARGET).stop()
-    assert [hall.lab.command(ramp.id).state for ramp in ramps] == ["cancelled"] * 2 and not is_halted(hall)
+    assert [hall.lab.command(ramp.id).state for ramp in ramps] == [
+        "cancelled"
+    ] * 2 and not is_halted(hall)
 
 
 def test_cancelled_restore_stops_its_move(hall):
     hall.lab.save_preset("far", rows={TARGET: 9})
     restore = hall.lab.restore_preset("far", wait=False)
     until(lambda: hall.lab.read(TARGET).value == 9, "the move has started")
-    with pytest.raises(labkeeper.Rejected, match="the restore is cancelled, but a move was not stopped"):
+    with pytest.raises(
+        labkeeper.Rejected, match="the restore is cancelled, but a move was not stopped"
+    ):
         hall.neighbour.cancel_restore(restore)
     assert not is_halted(hall)
     hall.lab.cancel_restore(restore)
@@ -118,9 +139,14 @@ def test_rest_from_before_the_move_does_not_confirm_a_stop(hall):
 
 
 def test_readback_on_its_way_to_the_safe_value_verifies_nothing(hall):
-    door = f'safe = 0\n[interlocks.door]\nstage = "interlock"\nrequire = "{PLAIN} == 0"\nmax_age = "1m"\ntags = ["{TARGET}"]\n'
+    door = (
+        f'safe = 0\n[interlocks.door]\nstage = "interlock"\nrequire = "{PLAIN} == 0"\n'
+        f'max_age = "1m"\ntags = ["{TARGET}"]\n'
+    )
     hall.apply(hall.text.replace(MOVE_KEYS, door))
-    move = until(lambda: hall.lab.set(TARGET, 9, wait="written", check=False), "the setpoint is accepted")
+    move = until(
+        lambda: hall.lab.set(TARGET, 9, wait="written", check=False), "the setpoint is accepted"
+    )
     hall.write_register("axis", 2, 1)
     until(lambda: hall.lab.measure(TARGET).value == 0, "the safe value is written")
     hall.write_register("axis", 1, 9)
@@ -130,7 +156,9 @@ def test_readback_on_its_way_to_the_safe_value_verifies_nothing(hall):
 
 def test_done_tag_with_labels_needs_equals(hall):
     with pytest.raises(AssertionError, match="has labels"):
-        hall.apply(hall.text.replace("halted = {", 'halted = { labels = { 0 = "idle", 1 = "moving" },'))
+        hall.apply(
+            hall.text.replace("halted = {", 'halted = { labels = { 0 = "idle", 1 = "moving" },')
+        )
 
 
 def test_cancel_of_a_move_is_refused_and_names_the_stop(hall):
@@ -140,7 +168,12 @@ def test_cancel_of_a_move_is_refused_and_names_the_stop(hall):
 
 def test_next_owner_sends_a_stop_and_does_not_repeat_the_move(tmp_path):
     # The stop must be committed before the lease ends.
-    with Site(tmp_path, on_free_ports(AXIS + 'takeover = "reassert"\n'), node_toml=LONG_LEASE) as site, settled(site) as lab:
+    with (
+        Site(
+            tmp_path, on_free_ports(AXIS + 'takeover = "reassert"\n'), node_toml=LONG_LEASE
+        ) as site,
+        settled(site) as lab,
+    ):
         move = lab.set(TARGET, 9, wait="written")
         site.wait_for_sessions()
         # With the device's long timeout, the takeover outlasts the default deadline of a command.
@@ -152,8 +185,17 @@ def test_next_owner_sends_a_stop_and_does_not_repeat_the_move(tmp_path):
 
 
 def test_lost_lease_stops_a_move_which_its_echo_does_not_verify(tmp_path):
-    text = on_free_ports(AXIS.replace("simulate =", 'on_lease_loss = "safe"\nsimulate =').replace('"position"', '"target"'))
-    with Site(tmp_path, text, node_toml='[timing]\nlease = "9s"\nwrite_timeout = "2s"\nguard = "3s"') as site, settled(site) as lab:
+    text = on_free_ports(
+        AXIS.replace("simulate =", 'on_lease_loss = "safe"\nsimulate =').replace(
+            '"position"', '"target"'
+        )
+    )
+    with (
+        Site(
+            tmp_path, text, node_toml='[timing]\nlease = "9s"\nwrite_timeout = "2s"\nguard = "3s"'
+        ) as site,
+        settled(site) as lab,
+    ):
         move = lab.set(TARGET, 9, wait="written")
         others = set(site.nodes.values()) - {site.owner("hall")}
         for other in others:

@@ -1,4 +1,6 @@
-"""Runs `mypy --strict` once, on every Python example of the documentation and on a program that states the client's types."""
+"""Runs `mypy --strict` once, on every Python example of the documentation and on a program that
+states the client's types.
+"""
 
 import re
 import subprocess
@@ -8,10 +10,12 @@ from pathlib import Path
 
 from harness import ROOT
 
-# Libraries in the examples that have no type annotations, or that `make test` does not install. All other imports must resolve.
+# Libraries in the examples that have no type annotations, or that `make test` does not install. All
+# other imports must resolve.
 UNTYPED = ["dask", "pandas", "pyarrow", "pydm", "pymeasure", "serial"]
 
-# Strict mode reports an unused `type: ignore`, so each of these comments asserts that mypy finds the mistake on its line.
+# Strict mode reports an unused `type: ignore`, so each of these comments asserts that mypy finds
+# the mistake on its line.
 TYPES = """
 from typing import assert_type
 
@@ -59,10 +63,14 @@ async def main(lab: labkeeper.aio.Lab) -> None:
 
 
 def examples_of(page: Path) -> str:
-    """Returns the examples of a page as one module, in which each line has the same number as in the page."""
+    """Returns the examples of a page as one module, in which each line has the same number as in
+    the page.
+    """
     text, module = page.read_text(), ""
     for block in re.finditer(r"^( *)```(?:python|py)\n(.*?)^\1```", text, re.MULTILINE | re.DOTALL):
-        module += "\n" * (text.count("\n", 0, block.start(2)) - module.count("\n")) + textwrap.dedent(block[2])
+        module += "\n" * (
+            text.count("\n", 0, block.start(2)) - module.count("\n")
+        ) + textwrap.dedent(block[2])
     return module
 
 
@@ -74,10 +82,23 @@ def test_examples_of_the_docs_pass_strict_type_checking(tmp_path: Path) -> None:
     assert {"docs_guides_python_md", "docs_start_python_md", "python_README_md"} <= modules.keys()
     for name, source in modules.items():
         (tmp_path / f"{name}.py").write_text(source)
-    # The examples get the same options as the package, so that both checks can share mypy's cache of the libraries.
+    # The examples get the same options as the package, so that both checks can share mypy's cache
+    # of the libraries.
     config = (ROOT / "python/pyproject.toml").read_text()
-    config += f"\n[[tool.mypy.overrides]]\nmodule = {[f'{name}.*' for name in UNTYPED]}\nignore_missing_imports = true\n"
+    config += (
+        f"\n[[tool.mypy.overrides]]\nmodule = {[f'{name}.*' for name in UNTYPED]}\n"
+        "ignore_missing_imports = true\n"
+    )
     (tmp_path / "pyproject.toml").write_text(config)
-    command = [sys.executable, "-m", "mypy", "--strict", "--config-file", tmp_path / "pyproject.toml", "src", *tmp_path.glob("*.py")]
+    command = [
+        sys.executable,
+        "-m",
+        "mypy",
+        "--strict",
+        "--config-file",
+        tmp_path / "pyproject.toml",
+        "src",
+        *tmp_path.glob("*.py"),
+    ]
     result = subprocess.run(command, cwd=ROOT / "python", capture_output=True, text=True)
     assert result.returncode == 0, (result.stdout + result.stderr).replace(f"{tmp_path}/", "")

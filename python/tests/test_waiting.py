@@ -1,4 +1,6 @@
-"""`until`, `on`, the wait for a ramp, and Ctrl-C. Timing is tested against scripted nodes with a simulated clock."""
+"""`until`, `on`, the wait for a ramp, and Ctrl-C. Timing is tested against scripted nodes with a
+simulated clock.
+"""
 
 import asyncio
 import math
@@ -33,7 +35,9 @@ def polled(messages):
 
 
 def wait(*script, initial=None, holds=None, **conditions):
-    """Returns the result of `until` and the simulated time that it took. Each message of the script takes 0.1 s."""
+    """Returns the result of `until` and the simulated time that it took. Each message of the script
+    takes 0.1 s.
+    """
     site = FakeSite(polled(initial or script[0]), *script)
     return site.run(_until.until(site.session, TAG, holds, **conditions)), site.time
 
@@ -50,25 +54,50 @@ def wait(*script, initial=None, holds=None, **conditions):
     ],
 )
 def test_until_returns_the_first_reading_that_meets_all_conditions(conditions, expected):
-    assert wait(*map(sample, (math.nan, 0, 1, 2, 3, 9, 5, -1)), timeout=9, **conditions)[0].value == expected
+    assert (
+        wait(*map(sample, (math.nan, 0, 1, 2, 3, 9, 5, -1)), timeout=9, **conditions)[0].value
+        == expected
+    )
 
 
 @pytest.mark.parametrize("quality", [STALE, TIMEOUT])
 def test_until_times_out_if_the_quality_is_not_good(quality):
-    with pytest.raises(TimeoutError, match=r"waited 3 s for a value above 1; the last reading is .* = 5 \((bad|uncertain)"):
+    with pytest.raises(
+        TimeoutError,
+        match=r"waited 3 s for a value above 1; the last reading is .* = 5 \((bad|uncertain)",
+    ):
         wait(sample(5, quality), HEARTBEAT, above=1, timeout=3)
 
 
 @pytest.mark.parametrize(
-    "interruption", [[sample(0)], [sample(5, TIMEOUT)], [RESET], [FROZEN] * 9], ids=["value", "bad", "reset", "outage"]
+    "interruption",
+    [[sample(0)], [sample(5, TIMEOUT)], [RESET], [FROZEN] * 9],
+    ids=["value", "bad", "reset", "outage"],
 )
 def test_lasting_restarts_after_any_interruption(interruption):
-    script = [sample(5), *[HEARTBEAT] * 8, *interruption, sample(6), *[HEARTBEAT] * 8, sample(7), HEARTBEAT]
+    script = [
+        sample(5),
+        *[HEARTBEAT] * 8,
+        *interruption,
+        sample(6),
+        *[HEARTBEAT] * 8,
+        sample(7),
+        HEARTBEAT,
+    ]
     assert wait(*script, above=1, lasting=1)[0].value == 7
 
 
 def test_until_ignores_a_watched_value_from_before_a_verified_setpoint():
-    assert wait(sample(0, time_s=1), sample(5, time_s=2), sample(-1, time_s=3), initial=sample(5, time_s=2), below=1)[0] == -1
+    assert (
+        wait(
+            sample(0, time_s=1),
+            sample(5, time_s=2),
+            sample(-1, time_s=3),
+            initial=sample(5, time_s=2),
+            below=1,
+        )[0]
+        == -1
+    )
 
 
 @pytest.mark.parametrize(
@@ -83,14 +112,19 @@ def test_until_ignores_a_watched_value_from_before_a_verified_setpoint():
         (0, 1, STALE, 3, 1, 73),
     ],
 )
-def test_lasting_continues_only_through_the_gap_of_a_time_correction(corrections, takeover_epoch, quality, gap_s, poll_s, ends_at):
+def test_lasting_continues_only_through_the_gap_of_a_time_correction(
+    corrections, takeover_epoch, quality, gap_s, poll_s, ends_at
+):
     def update(_):
         if site.time >= 10:
             segment.update(epoch=2, takeover_epoch=takeover_epoch)
             site.statuses["a"]["time"] = {"corrections": corrections}
         return sample(5, quality if 10 <= site.time < 10 + gap_s else GOOD)
 
-    initial, segment = polled(sample(5)), {"name": TAG.partition("/")[0], "owner": "a", "epoch": 1, "takeover_epoch": 1}
+    initial, segment = (
+        polled(sample(5)),
+        {"name": TAG.partition("/")[0], "owner": "a", "epoch": 1, "takeover_epoch": 1},
+    )
     initial.tags[0].poll_ms = poll_s * 1_000
     site = FakeSite(initial, update)
     site.statuses["a"] = {"segments": [segment]}
@@ -145,7 +179,11 @@ def test_until_follows_a_ramp_in_both_clients(site, lab):
         async with labkeeper.aio.connect(site.endpoints, timeout=60) as client:
             with pytest.raises(TimeoutError, match="level = 3 V"):
                 await client.until(LEVEL, below=0, timeout=0.1)
-            assert (await asyncio.gather(client.until(LEVEL, below=0, timeout=DEADLINE_S), client.set(LEVEL, -1)))[0] == -1
+            assert (
+                await asyncio.gather(
+                    client.until(LEVEL, below=0, timeout=DEADLINE_S), client.set(LEVEL, -1)
+                )
+            )[0] == -1
 
     asyncio.run(main())
 
@@ -163,8 +201,14 @@ def test_on_delivers_changes_and_survives_a_failing_callback(lab, caplog):
         for value in range(3):
             lab.set(COUNT, value)
             assert seen.get(timeout=DEADLINE_S) == value
-        assert subscription.is_active and not subscription.wait(0) and isinstance(subscription.error, ZeroDivisionError)
-    assert [record.exc_info[0] for record in caplog.records] == [ZeroDivisionError] and f"{COUNT} = 0;" in caplog.text
+        assert (
+            subscription.is_active
+            and not subscription.wait(0)
+            and isinstance(subscription.error, ZeroDivisionError)
+        )
+    assert [record.exc_info[0] for record in caplog.records] == [
+        ZeroDivisionError
+    ] and f"{COUNT} = 0;" in caplog.text
     with lab.on(COUNT, lambda reading: seen.put(-reading.value)) as other:
         assert seen.get(timeout=DEADLINE_S) == -2
         lab.set(COUNT, 3)
@@ -181,7 +225,10 @@ def test_on_awaits_an_async_callback(site, lab):
 
     async def main():
         seen = asyncio.Queue()
-        async with labkeeper.aio.connect(site.endpoints, timeout=60) as client, asyncio.timeout(DEADLINE_S):
+        async with (
+            labkeeper.aio.connect(site.endpoints, timeout=60) as client,
+            asyncio.timeout(DEADLINE_S),
+        ):
             subscription = await client.on(COUNT, seen.put)
             await client.set(COUNT, 5)
             assert [await seen.get(), await seen.get()] == [4, 5] and not await subscription.wait(0)
@@ -206,7 +253,12 @@ def test_end_of_a_subscription_reaches_the_callback_the_log_and_wait(is_async, c
     monkeypatch.setattr(labkeeper.Lab, "watch", lambda *_, **__: (site.run(plan) for _ in range(9)))
     with pytest.raises(labkeeper.Rejected, match="LAB8003"):
         asyncio.run(main()) if is_async else labkeeper.Lab().on(TAG, seen.append).wait(DEADLINE_S)
-    assert [(one.value, one.quality) for one in seen] == [(1, "good"), (1, "bad:removed"), (2, "good"), (2, "bad:disconnected")]
+    assert [(one.value, one.quality) for one in seen] == [
+        (1, "good"),
+        (1, "bad:removed"),
+        (2, "good"),
+        (2, "bad:disconnected"),
+    ]
     assert "has ended" in caplog.text and "LAB8003" in caplog.text
 
 
@@ -223,30 +275,46 @@ def ramping_site(ends_s, verified_s):
 def test_set_waits_for_the_expected_end_of_its_ramp():
     assert ramping_site(100, 101).set(wait="verified").state == "verified"
     stalled, limited = ramping_site(100, math.inf), ramping_site(100, 101)
-    assert isinstance(stalled.set(wait="verified", check=False).error, labkeeper.StillGoing) and 100 < stalled.time < 110
+    assert (
+        isinstance(stalled.set(wait="verified", check=False).error, labkeeper.StillGoing)
+        and 100 < stalled.time < 110
+    )
     outcome = limited.set(wait="verified", timeout=5, check=False)
     assert isinstance(outcome.error, labkeeper.StillGoing) and limited.time < 6
-    assert limited.run(_commands.wait_on(limited.session, outcome, "verified", None, check=True)).state == "verified"
+    assert (
+        limited.run(_commands.wait_on(limited.session, outcome, "verified", None, check=True)).state
+        == "verified"
+    )
 
 
 @pytest.mark.parametrize(
     ("call", "frames_max"),
-    [("labkeeper.connect().set({})", 2), ("asyncio.run(asyncio.wait_for(labkeeper.aio.connect().set({}), None))", math.inf)],
+    [
+        ("labkeeper.connect().set({})", 2),
+        ("asyncio.run(asyncio.wait_for(labkeeper.aio.connect().set({}), None))", math.inf),
+    ],
     ids=["blocking", "asyncio"],
 )
 def test_ctrl_c_prints_the_line_that_stops_the_ramp(call, frames_max, site, lab):
     lab.set(LEVEL, 0, wait="verified")
     lab.until(LEVEL, near=0, within=0)
     # A shell starts a background job with SIGINT ignored, and Python would inherit that.
-    script = "import asyncio, signal, labkeeper.aio; signal.signal(signal.SIGINT, signal.default_int_handler); "
+    script = (
+        "import asyncio, signal, labkeeper.aio; signal.signal(signal.SIGINT, "
+        "signal.default_int_handler); "
+    )
     script += call.format(f"{LEVEL!r}, 900, ramp_per_s=1, wait='verified'")
-    with subprocess.Popen([sys.executable, "-c", script], env=site.env, stderr=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(
+        [sys.executable, "-c", script], env=site.env, stderr=subprocess.PIPE, text=True
+    ) as process:
         try:
             lab.until(LEVEL, above=0, timeout=DEADLINE_S)
             process.send_signal(signal.SIGINT)
             printed = process.communicate(timeout=DEADLINE_S)[1]
         finally:
             process.kill()
-    assert printed.count('  File "') <= frames_max and printed.count("A ramp continues") == 1, printed
+    assert printed.count('  File "') <= frames_max and printed.count("A ramp continues") == 1, (
+        printed
+    )
     eval(re.search(r"^    (?:await )?(lab\.ramp.*)$", printed, re.MULTILINE)[1], {"lab": lab})
     until(lambda: lab.get(LEVEL).ramp.state == "stopped", "the ramp has stopped")

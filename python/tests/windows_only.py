@@ -1,4 +1,6 @@
-"""The cases that need Windows. `make python-windows` runs them with CPython under wine, together with test_driver_host.py."""
+"""The cases that need Windows. `make python-windows` runs them with CPython under wine, together
+with test_driver_host.py.
+"""
 
 import xml.etree.ElementTree as ElementTree
 
@@ -16,9 +18,9 @@ assert WINDOWS, "run `make python-windows`"
 
 # It calls a DLL, starts a helper program as some vendor libraries do, and follows a tag.
 VENDOR = (
-    HEATER.replace("import os\n", "import ctypes, subprocess, sys\nfrom labkeeper.driver import on\n").replace(
-        "os.getpid()", "ctypes.windll.kernel32.GetCurrentProcessId()"
-    )
+    HEATER.replace(
+        "import os\n", "import ctypes, subprocess, sys\nfrom labkeeper.driver import on\n"
+    ).replace("os.getpid()", "ctypes.windll.kernel32.GetCurrentProcessId()")
     + """
     followed = -1.0
 
@@ -47,7 +49,8 @@ def pc(tmp_path):
 
 def running_pids(pc):
     script = (
-        "import ctypes; pids = (ctypes.c_uint * 999)(); ctypes.windll.psapi.EnumProcesses(pids, 3996, (ctypes.c_uint * 1)()); print(*pids)"
+        "import ctypes; pids = (ctypes.c_uint * 999)(); ctypes.windll.psapi.EnumProcesses(pids, "
+        "3996, (ctypes.c_uint * 1)()); print(*pids)"
     )
     return set(map(int, pc.run_python("-c", script).split()))
 
@@ -56,7 +59,10 @@ def test_driver_calls_a_dll_and_no_process_outlives_its_owner_or_its_host(pc, tm
     # In a virtual environment, python.exe only starts the real interpreter.
     pc.run_python("-m", "venv", "--without-pip", "--system-site-packages", "my venv")
     pc.python[1] = str(pc.dir / "my venv/Scripts/python.exe")
-    with Site(tmp_path, HEAD, node_toml=LONG_LEASE.replace("10s", "3s"), closed=True) as site, client(site) as lab:
+    with (
+        Site(tmp_path, HEAD, node_toml=LONG_LEASE.replace("10s", "3s"), closed=True) as site,
+        client(site) as lab,
+    ):
         pc.use_token(site, admin_token(site))
         pc.pair()
         pc.write_driver(VENDOR)
@@ -67,46 +73,87 @@ def test_driver_calls_a_dll_and_no_process_outlives_its_owner_or_its_host(pc, tm
             first = {good(lab, PID), good(lab, "hall/heater/helper_pid")}
             assert first <= running_pids(pc)
             site.owner("hall").freeze()
-            second = {good(lab, tag, lambda pid: pid not in first) for tag in (PID, "hall/heater/helper_pid")}
+            second = {
+                good(lab, tag, lambda pid: pid not in first)
+                for tag in (PID, "hall/heater/helper_pid")
+            }
             assert not first & running_pids(pc)
             assert_controls(lab, pc, 6)
         until(lambda: not second & running_pids(pc), "the driver has ended with its host")
 
 
 def test_at_boot_passes_a_task_whose_command_runs_the_host(pc):
-    # Wine's Task Scheduler does not run tasks. This records the call instead, and the test runs the task's command line itself.
+    # Wine's Task Scheduler does not run tasks. This records the call instead, and the test runs the
+    # task's command line itself.
     script = (
-        "import shutil, sys; from labkeeper.driver import __main__, _boot; "
-        "_boot._run = lambda command, _: (print(*command[:5]), command[0] == 'icacls' or shutil.copy(command[5], 'task.xml')); "
-        "__main__.main()"
+        "import shutil, sys; from labkeeper.driver import __main__, _boot; _boot._run = lambda "
+        "command, _: (print(*command[:5]), command[0] == 'icacls' or shutil.copy(command[5], "
+        "'task.xml')); __main__.main()"
     )
-    options = ["--listen", pc.address, "--state", "my state", "--set", 'instrument=a "b" & <c>', "--at-boot"]
-    assert f"schtasks /Create /TN labkeeper-host-{pc.port} /XML" in pc.run_python("-c", script, "host", pc.write_driver(), *options)
+    options = [
+        "--listen",
+        pc.address,
+        "--state",
+        "my state",
+        "--set",
+        'instrument=a "b" & <c>',
+        "--at-boot",
+    ]
+    assert f"schtasks /Create /TN labkeeper-host-{pc.port} /XML" in pc.run_python(
+        "-c", script, "host", pc.write_driver(), *options
+    )
     task = ElementTree.parse(pc.dir / "task.xml")
-    assert task.find(".//{*}BootTrigger") is not None and task.findtext(".//{*}ExecutionTimeLimit") == "PT0S"
-    (pc.dir / "line").write_text(f"{task.findtext('.//{*}Command')} {task.findtext('.//{*}Arguments')}", "utf-8")
+    assert (
+        task.find(".//{*}BootTrigger") is not None
+        and task.findtext(".//{*}ExecutionTimeLimit") == "PT0S"
+    )
+    (pc.dir / "line").write_text(
+        f"{task.findtext('.//{*}Command')} {task.findtext('.//{*}Arguments')}", "utf-8"
+    )
     start = (
-        "import subprocess; host = subprocess.Popen(open('line', encoding='utf-8').read(), stdout=subprocess.PIPE, text=True); "
-        "print(host.stdout.readline()); host.kill()"
+        "import subprocess; host = subprocess.Popen(open('line', encoding='utf-8').read(), "
+        "stdout=subprocess.PIPE, text=True); print(host.stdout.readline()); host.kill()"
     )
     assert f"is at host://{pc.address}" in pc.run_python("-c", start)
 
 
 def test_at_boot_registers_its_task(pc):
     # Wine's schtasks starts a desktop process, which inherits its output and keeps running.
-    output = pc.run("driver", "host", pc.write_driver(), "--listen", pc.address, "--state", "state", "--set", "instrument=a", "--at-boot")
+    output = pc.run(
+        "driver",
+        "host",
+        pc.write_driver(),
+        "--listen",
+        pc.address,
+        "--state",
+        "state",
+        "--set",
+        "instrument=a",
+        "--at-boot",
+    )
     undo = output.splitlines()[-1].split()
     assert undo == ["schtasks", "/Delete", "/TN", f"labkeeper-host-{pc.port}"]
-    pc.run_python("-c", "import sys; from labkeeper.driver import _boot; _boot._run(sys.argv[1:], 'it was not registered')", *undo, "/F")
+    pc.run_python(
+        "-c",
+        "import sys; from labkeeper.driver import _boot; _boot._run(sys.argv[1:], 'it was not "
+        "registered')",
+        *undo,
+        "/F",
+    )
 
 
 def test_archive_from_windows_installs_on_a_linux_node(pc, tmp_path):
     code = Code(pc.write_driver())
     script = "from pathlib import Path; from labkeeper.driver import _code, _remote; "
-    pc.run_python("-c", script + "_remote.write_archive(Path('driver.tar.gz'), _code.Code(Path('heater')), None)")
+    pc.run_python(
+        "-c",
+        script + "_remote.write_archive(Path('driver.tar.gz'), _code.Code(Path('heater')), None)",
+    )
     command = _remote.command(None, _remote.Options(into=str(tmp_path / "drivers")))
     assert _remote.run(command, pc.dir / "driver.tar.gz", print) is None
-    assert "power" in _remote.installed_tags([None], _remote.Options(into=str(tmp_path / "drivers")), code.digest(), "Heater")
+    assert "power" in _remote.installed_tags(
+        [None], _remote.Options(into=str(tmp_path / "drivers")), code.digest(), "Heater"
+    )
 
 
 def test_driver_tools_work(pc):

@@ -1,7 +1,8 @@
 """A MkDocs hook that makes the repository's Markdown work unchanged in the site.
 
-Every file is known by its path in the repository, so MkDocs resolves and checks each link as a repository browser would. A file or
-folder outside docs/ becomes a page under repository/ if another page links to it.
+Every file is known by its path in the repository, so MkDocs resolves and checks each link as a
+repository browser would. A file or folder outside docs/ becomes a page under repository/ if another
+page links to it.
 """
 
 import posixpath
@@ -36,8 +37,15 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
         file = site_file(path, config)
         result.append(file)
         if path.endswith(".md") or (ROOT / path).is_dir():
-            targets = (posixpath.normpath(posixpath.join(posixpath.dirname(path), link)) for link in LINK.findall(file.content_string))
-            paths += [target for target in dict.fromkeys(targets) if target not in paths and is_in_repository(target)]
+            targets = (
+                posixpath.normpath(posixpath.join(posixpath.dirname(path), link))
+                for link in LINK.findall(file.content_string)
+            )
+            paths += [
+                target
+                for target in dict.fromkeys(targets)
+                if target not in paths and is_in_repository(target)
+            ]
     return result
 
 
@@ -51,15 +59,28 @@ def site_file(path: str, config: MkDocsConfig) -> File:
     inclusion = InclusionLevel.INCLUDED if is_in_manual else InclusionLevel.NOT_IN_NAV
     if path.endswith((".md", *PICTURES)):
         destination = re.sub(r"\.md$", ".html", re.sub(r"\bREADME\.md$", "index.md", destination))
-        return File(path, str(ROOT), config.site_dir, False, dest_uri=destination, inclusion=inclusion)
-    page = SourcePage(path, None, config.site_dir, False, dest_uri=f"{destination}.html", inclusion=InclusionLevel.NOT_IN_NAV)
+        return File(
+            path, str(ROOT), config.site_dir, False, dest_uri=destination, inclusion=inclusion
+        )
+    page = SourcePage(
+        path,
+        None,
+        config.site_dir,
+        False,
+        dest_uri=f"{destination}.html",
+        inclusion=InclusionLevel.NOT_IN_NAV,
+    )
     page.content_string = f"# `{path}`\n\n{listing(ROOT / path)}\n"
     return page
 
 
 def listing(path: Path) -> str:
     if path.is_dir():
-        names = sorted(child.name for child in path.iterdir() if not child.name.startswith((".", "__pycache__")))
+        names = sorted(
+            child.name
+            for child in path.iterdir()
+            if not child.name.startswith((".", "__pycache__"))
+        )
         return "\n".join(f"- [`{name}`]({path.name}/{name})" for name in names)
     language = path.suffix.removeprefix(".").replace("yml", "yaml")
     return f"`````{language}\n{path.read_text('utf-8')}\n`````"
@@ -81,7 +102,9 @@ def unescape_pipes(row: re.Match[str]) -> str:
 
 
 def indent_lists(markdown: str) -> str:
-    """Converts CommonMark's lists to those of Python-Markdown, which need four spaces per level and an empty line before them."""
+    """Converts CommonMark's lists to those of Python-Markdown, which need four spaces per level and
+    an empty line before them.
+    """
     lines: list[str] = []
     # The column at which the text of each open list item starts.
     columns: list[int] = []

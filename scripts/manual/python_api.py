@@ -1,7 +1,8 @@
-"""A Griffe extension for the Python API reference. Griffe reads the sources without importing them, so the build needs no Qt or Bluesky.
+"""A Griffe extension for the Python API reference. Griffe reads the sources without importing them,
+so the build needs no Qt or Bluesky.
 
-The clients create most methods from plans, as in `set = _call(_commands.set)`. The extension shows such an attribute as the method that
-`with_signature_of` makes of it at run time.
+The clients create most methods from plans, as in `set = _call(_commands.set)`. The extension shows
+such an attribute as the method that `with_signature_of` makes of it at run time.
 """
 
 import re
@@ -22,14 +23,24 @@ class Methods(griffe.Extension):
         griffe.DataclassesExtension().on_package(pkg=pkg)
         for cls in classes(pkg):
             for name, member in list(cls.members.items()):
-                if isinstance(member, griffe.Attribute) and (found := FROM_PLAN.search(str(member.value))):
+                if isinstance(member, griffe.Attribute) and (
+                    found := FROM_PLAN.search(str(member.value))
+                ):
                     cls.set_member(name, method(member, found[1], pkg[found[2]]))
             hide_private_parameters(cls)
         for module in (pkg, pkg["aio"]):
-            module.exports = sorted(module.exports or (), key=lambda name: (name != "connect", name != "Lab"))
+            module.exports = sorted(
+                module.exports or (), key=lambda name: (name != "connect", name != "Lab")
+            )
         # The descriptor `step` returns a function with the descriptor's docstring.
-        step = griffe.Function("step", docstring=pkg["program._StepTag"].docstring, lineno=pkg["program.Program.once"].lineno)
-        step.parameters = griffe.Parameters(*list(pkg["program._StepMethod"].overloads["__call__"][-1].parameters))
+        step = griffe.Function(
+            "step",
+            docstring=pkg["program._StepTag"].docstring,
+            lineno=pkg["program.Program.once"].lineno,
+        )
+        step.parameters = griffe.Parameters(
+            *list(pkg["program._StepMethod"].overloads["__call__"][-1].parameters)
+        )
         pkg["program.Program"].set_member("step", step)
         pkg["driver.bench.Bench.run_program"].docstring = griffe.Docstring(
             "The same as [`run_program`][labkeeper.driver.bench.run_program]."
@@ -56,20 +67,33 @@ def method(attribute: griffe.Attribute, wrapper: str, plan: griffe.Function) -> 
     )
     link = f"[`Lab.{plan.name}`][labkeeper.Lab.{plan.name}]"
     if is_of_tag:
-        function.docstring = griffe.Docstring(f"Calls {link} with this tag as its first argument.", parent=function)
+        function.docstring = griffe.Docstring(
+            f"Calls {link} with this tag as its first argument.", parent=function
+        )
     elif plan.docstring and attribute.module.name != "aio":
         function.docstring = griffe.Docstring(
-            plan.docstring.value, parent=function, parser="google", parser_options=plan.docstring.parser_options
+            plan.docstring.value,
+            parent=function,
+            parser="google",
+            parser_options=plan.docstring.parser_options,
         )
     return function
 
 
 def hide_private_parameters(cls: griffe.Class) -> None:
-    """A constructor that only the package calls is not shown. A dataclass shows its public fields."""
+    """A constructor that only the package calls is not shown. A dataclass shows its public
+    fields.
+    """
     constructor = cls.members.get("__init__")
     if not isinstance(constructor, griffe.Function):
         return
-    if "dataclass" in cls.labels or cls.name == "Shell" or (cls.docstring is not None and "Args:" in cls.docstring.value):
-        constructor.parameters = griffe.Parameters(*(each for each in constructor.parameters if not each.name.startswith("_")))
+    if (
+        "dataclass" in cls.labels
+        or cls.name == "Shell"
+        or (cls.docstring is not None and "Args:" in cls.docstring.value)
+    ):
+        constructor.parameters = griffe.Parameters(
+            *(each for each in constructor.parameters if not each.name.startswith("_"))
+        )
     else:
         cls.del_member("__init__")

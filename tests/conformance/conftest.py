@@ -1,4 +1,6 @@
-"""Provides the plant, which changes the network and therefore refuses to run outside a private namespace."""
+"""Provides the plant, which changes the network and therefore refuses to run outside a private
+namespace.
+"""
 
 from pathlib import Path
 

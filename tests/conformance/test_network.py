@@ -1,4 +1,6 @@
-"""Checks the rig's cables, because a fault without an effect would let every failover check pass."""
+"""Checks the rig's cables, because a fault without an effect would let every failover check
+pass.
+"""
 
 import errno
 import socket
@@ -23,4 +25,8 @@ def test_unplugged_machine_is_silent_until_the_repair(plant: Plant, switch: Swit
         socket.create_connection(closed_port, 0.3)
     machine.repair()
     # The address resolution that began without the cable can still fail.
-    expect("the machine responds", lambda: connect_error(closed_port), lambda error: error == errno.ECONNREFUSED)
+    expect(
+        "the machine responds",
+        lambda: connect_error(closed_port),
+        lambda error: error == errno.ECONNREFUSED,
+    )

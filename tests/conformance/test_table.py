@@ -1,4 +1,6 @@
-"""Checks that the suite has every driver of the program, and that the manual shows its table. `UPDATE=1` rewrites that table."""
+"""Checks that the suite has every driver of the program, and that the manual shows its table.
+`UPDATE=1` rewrites that table.
+"""
 
 import os
 import re
@@ -10,21 +12,34 @@ from rig.drivers import DRIVERS, EXEMPT, Lacks
 from rules import RULES
 
 PAGE = ROOT / "docs/concepts/guarantees.md"
-BEGIN, END = "<!-- Generated from tests/conformance by `make fix`. -->\n", "<!-- End of the generated table. -->\n"
+BEGIN, END = (
+    "<!-- Generated from tests/conformance by `make fix`. -->\n",
+    "<!-- End of the generated table. -->\n",
+)
 
 
 def choices(directory: Path, key: str, other_keys: str = "") -> set[str]:
     """Returns the values that the program offers when a device's key is wrong."""
-    (directory / "site.toml").write_text(f'[site]\nname = "x"\n[segments.a]\n[devices.d]\nsegment = "a"\n{key} = "?"\n{other_keys}')
-    result = subprocess.run([PROGRAM, "site", "check", directory / "site.toml"], capture_output=True, text=True)
-    [line] = [line for line in (result.stdout + result.stderr).splitlines() if f"devices.d.{key}:" in line]
+    (directory / "site.toml").write_text(
+        f'[site]\nname = "x"\n[segments.a]\n[devices.d]\nsegment = "a"\n{key} = "?"\n{other_keys}'
+    )
+    result = subprocess.run(
+        [PROGRAM, "site", "check", directory / "site.toml"], capture_output=True, text=True
+    )
+    [line] = [
+        line for line in (result.stdout + result.stderr).splitlines() if f"devices.d.{key}:" in line
+    ]
     return set(re.findall(r'"([a-z][\w-]*)', line))
 
 
 def test_every_driver_of_the_program_has_an_entry(tmp_path: Path) -> None:
-    supported = choices(tmp_path, "driver") - {"python"} | {f"python-{link}" for link in choices(tmp_path, "link", 'driver = "python"')}
+    supported = choices(tmp_path, "driver") - {"python"} | {
+        f"python-{link}" for link in choices(tmp_path, "link", 'driver = "python"')
+    }
     supported.add("python-paired")  # A pairing is not part of the site's file.
-    assert supported == {driver.name for driver in DRIVERS} | set(EXEMPT), "add the driver to tests/conformance/rig/drivers.py"
+    assert supported == {driver.name for driver in DRIVERS} | set(EXEMPT), (
+        "add the driver to tests/conformance/rig/drivers.py"
+    )
 
 
 def test_every_rule_is_checked_for_every_driver() -> None:
@@ -38,7 +53,15 @@ def table() -> str:
     for number, (rule, checks) in enumerate(RULES.items(), 1):
         rows.append([f"**{number}. {rule.__doc__}**", *[""] * len(DRIVERS)])
         for check in checks:
-            rows.append([check.body.__doc__, *(notes[check.unless] if check.unless in driver.lacks else "yes" for driver in DRIVERS)])
+            rows.append(
+                [
+                    check.body.__doc__,
+                    *(
+                        notes[check.unless] if check.unless in driver.lacks else "yes"
+                        for driver in DRIVERS
+                    ),
+                ]
+            )
     lines = [f"| {' | '.join(row)} |" for row in rows]
     lines += [
         "",
@@ -46,7 +69,12 @@ def table() -> str:
         "",
         *(f"- {note} {reason.value}" for reason, note in notes.items()),
     ]
-    lines += ["", "These devices are not in the table:", "", *(f"- {reason}" for reason in EXEMPT.values())]
+    lines += [
+        "",
+        "These devices are not in the table:",
+        "",
+        *(f"- {reason}" for reason in EXEMPT.values()),
+    ]
     return "\n" + "\n".join(lines) + "\n\n"
 
 

@@ -1,4 +1,6 @@
-"""Third-party EPICS clients behind one interface. A reading is a dict with value, severity, time, unit, limits, precision and labels."""
+"""Third-party EPICS clients behind one interface. A reading is a dict with value, severity, time,
+unit, limits, precision and labels.
+"""
 
 import subprocess
 import time
@@ -21,7 +23,9 @@ def plain(value):
 
 
 class Libca:
-    """libca of EPICS base, through pyepics. It does not report a failed put, so `put` does not either."""
+    """libca of EPICS base, through pyepics. It does not report a failed put, so `put` does not
+    either.
+    """
 
     protocol, reports_refusals = "ca", False
 
@@ -35,10 +39,22 @@ class Libca:
 
     def get(self, name):
         pv = self.pv(name)
-        timed, control = (pv.get_with_metadata(form=form, use_monitor=False, timeout=TIMEOUT) for form in ("time", "ctrl"))
+        timed, control = (
+            pv.get_with_metadata(form=form, use_monitor=False, timeout=TIMEOUT)
+            for form in ("time", "ctrl")
+        )
         limits = control.get("lower_ctrl_limit"), control.get("upper_ctrl_limit")
-        properties = {"unit": control.get("units"), "precision": control.get("precision"), "labels": list(control.get("enum_strs") or [])}
-        return properties | {"value": plain(timed["value"]), "severity": timed["severity"], "time": timed["timestamp"], "limits": limits}
+        properties = {
+            "unit": control.get("units"),
+            "precision": control.get("precision"),
+            "labels": list(control.get("enum_strs") or []),
+        }
+        return properties | {
+            "value": plain(timed["value"]),
+            "severity": timed["severity"],
+            "time": timed["timestamp"],
+            "limits": limits,
+        }
 
     def put(self, name, value, wait=True):
         self.pv(name).put(value, wait=wait, timeout=TIMEOUT)
@@ -47,9 +63,13 @@ class Libca:
         updates = []
 
         def record(value, severity, posixseconds, nanoseconds, **_):
-            updates.append({"value": plain(value), "severity": severity, "time": (posixseconds, nanoseconds)})
+            updates.append(
+                {"value": plain(value), "severity": severity, "time": (posixseconds, nanoseconds)}
+            )
 
-        self._pvs[name, len(self._pvs)] = epics.PV(name, callback=record, auto_monitor=True, form="time")
+        self._pvs[name, len(self._pvs)] = epics.PV(
+            name, callback=record, auto_monitor=True, form="time"
+        )
         return updates
 
     def close(self):
@@ -70,9 +90,15 @@ class Caproto:
         return pv
 
     def get(self, name):
-        timed, control = self.pv(name).read(data_type="time"), self.pv(name).read(data_type="control").metadata
+        timed, control = (
+            self.pv(name).read(data_type="time"),
+            self.pv(name).read(data_type="control").metadata,
+        )
         values = [plain(value) for value in timed.data]
-        limits = getattr(control, "lower_ctrl_limit", None), getattr(control, "upper_ctrl_limit", None)
+        limits = (
+            getattr(control, "lower_ctrl_limit", None),
+            getattr(control, "upper_ctrl_limit", None),
+        )
         return {
             "value": values[0] if self.pv(name).channel.native_data_count == 1 else values,
             "severity": timed.metadata.severity,
@@ -84,7 +110,9 @@ class Caproto:
         }
 
     def put(self, name, value, wait=True):
-        response = self.pv(name).write([value], wait=wait, notify=wait, data_type="native" if not isinstance(value, str) else 0)
+        response = self.pv(name).write(
+            [value], wait=wait, notify=wait, data_type="native" if not isinstance(value, str) else 0
+        )
         if wait and not response.status.success:
             raise PutFailed(response.status.description)
 
@@ -147,7 +175,10 @@ class Pvxs:
         updates = []
 
         def record(value):
-            updates.append(from_pva(value) | {"time": (value.timeStamp.secondsPastEpoch, value.timeStamp.nanoseconds)})
+            updates.append(
+                from_pva(value)
+                | {"time": (value.timeStamp.secondsPastEpoch, value.timeStamp.nanoseconds)}
+            )
 
         self._kept.append(self.context.monitor(name, record, request=request))
         return updates
@@ -160,7 +191,13 @@ class Pvxs:
 
 def tool(*arguments):
     """Runs a command line tool of EPICS base, and returns its exit status and output."""
-    result = subprocess.run(list(map(str, arguments)), capture_output=True, text=True, timeout=TIMEOUT, stdin=subprocess.DEVNULL)
+    result = subprocess.run(
+        list(map(str, arguments)),
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT,
+        stdin=subprocess.DEVNULL,
+    )
     return result.returncode, result.stdout + result.stderr
 
 

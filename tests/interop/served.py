@@ -1,4 +1,6 @@
-"""The site whose tags the tests of the EPICS servers use, and a minimal Channel Access client for requests that real ones do not make."""
+"""The site whose tags the tests of the EPICS servers use, and a minimal Channel Access client for
+requests that real ones do not make.
+"""
 
 import itertools
 import socket
@@ -8,7 +10,10 @@ from harness import on_free_ports
 from support import HEAD
 
 LONG_LABEL = "x" * 26
-PUBLISH = '[publish.all]\nepics = ["ca", "pva"]\nclients = [{ from = "127.0.0.1", writes = true }, { from = "127.0.0.2" }]\n'
+PUBLISH = (
+    '[publish.all]\nepics = ["ca", "pva"]\n'
+    'clients = [{ from = "127.0.0.1", writes = true }, { from = "127.0.0.2" }]\n'
+)
 RACK = f"""
 [interlocks.door]
 require = "hall/rack/door"
@@ -37,13 +42,18 @@ chosen = {{ register = "holding:55", type = "u16", access = "rw", select = true 
 door = {{ register = "coil:0", type = "bool", access = "rw" }}
 heater = {{ register = "coil:1", type = "bool", access = "rw", safe = false }}
 laser = {{ register = "coil:2", type = "bool", access = "rw" }}
-"""
+"""  # noqa: E501
 LEVELS = '{ name = "range", type = "levels", lo = -5, hi = 70, hihi = 90, priority = "high" }'
 RACK += f'warmth = {{ register = "holding:58", type = "f32", alarms = [{LEVELS}] }}\n'
 # Each client has its own alarms, because an alarm that changes often is held as chattering.
-for coil, (name, priority) in enumerate(itertools.product(("leak", "leak_libca", "leak_caproto", "leak_pvxs"), ("high", "low")), 3):
+for coil, (name, priority) in enumerate(
+    itertools.product(("leak", "leak_libca", "leak_caproto", "leak_pvxs"), ("high", "low")), 3
+):
     alarm = f'{{ name = "wet", type = "equals", value = true, priority = "{priority}" }}'
-    RACK += f'{name}_{priority} = {{ register = "coil:{coil}", type = "bool", access = "rw", alarms = [{alarm}] }}\n'
+    RACK += (
+        f'{name}_{priority} = {{ register = "coil:{coil}", type = "bool", access = "rw", alarms = '
+        f"[{alarm}] }}\n"
+    )
 
 
 def site_toml(publish=PUBLISH):
@@ -81,7 +91,9 @@ class RawCa:
         self.socket.sendall(message(*fields, **named))
 
     def receive(self, wanted=None):
-        """Returns the next message, or the next one with this command: command, type, count, both parameters and payload."""
+        """Returns the next message, or the next one with this command: command, type, count, both
+        parameters and payload.
+        """
         while len(header := self._file.read(16)) == 16:
             command, size, *fields = struct.unpack(">4H2I", header)
             received = (command, *fields, self._file.read(size))
@@ -95,12 +107,17 @@ class RawCa:
 
 
 def answering(name, source="127.0.0.1", wait=0.2, first_wait=None):
-    """Broadcasts one search, and returns the addresses that answer. `first_wait` replaces `wait` until the first answer."""
+    """Broadcasts one search, and returns the addresses that answer. `first_wait` replaces `wait`
+    until the first answer.
+    """
     with socket.socket(type=socket.SOCK_DGRAM) as searcher:
         searcher.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
         searcher.bind((source, 0))
         searcher.settimeout(first_wait or wait)
-        searcher.sendto(message(0, 0, 13) + message(6, 5, 13, 1, 1, name.encode() + b"\0"), ("127.255.255.255", 5064))
+        searcher.sendto(
+            message(0, 0, 13) + message(6, 5, 13, 1, 1, name.encode() + b"\0"),
+            ("127.255.255.255", 5064),
+        )
         found = []
         try:
             while True:

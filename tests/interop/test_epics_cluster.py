@@ -20,7 +20,9 @@ long_lease = pytest.mark.parametrize("site", [LONG_LEASE], ids=["long_lease"], i
 
 @pytest.fixture
 def site(request, tmp_path):
-    with running_site(tmp_path, site_toml(), nodes=3, epics=True, more_toml=getattr(request, "param", "")) as site:
+    with running_site(
+        tmp_path, site_toml(), nodes=3, epics=True, more_toml=getattr(request, "param", "")
+    ) as site:
         reading(site.lab, tag("level"))
         until(lambda: answering(pv("level")) == [site.owner("hall").epics], "the owner answers")
         yield site
@@ -31,7 +33,9 @@ def site(request, tmp_path):
 def test_one_node_answers_during_a_handover_and_a_draining_node_disconnects(site):
     answers, is_done = [], threading.Event()
     searcher = threading.Thread(
-        target=lambda: answers.extend(iter(lambda: None if is_done.is_set() else answering(pv("level"), wait=0.03), None))
+        target=lambda: answers.extend(
+            iter(lambda: None if is_done.is_set() else answering(pv("level"), wait=0.03), None)
+        )
     )
     searcher.daemon = True
     searcher.start()
@@ -61,7 +65,9 @@ def test_clients_of_a_killed_node_come_back_and_times_rise(site, kind, capfd):
         client.put(pv("level:SP"), 10)
         assert site.lab.measure(tag("level")).value == 10
     assert all(earlier["time"] < later["time"] for earlier, later in itertools.pairwise(updates))
-    assert not any(warning in capfd.readouterr().err for warning in ("Identical process variable", "Duplicate"))
+    assert not any(
+        warning in capfd.readouterr().err for warning in ("Identical process variable", "Duplicate")
+    )
 
 
 def put_step(node, value: float) -> bool:
@@ -94,7 +100,11 @@ def test_release_runs_nothing_at_a_node_that_has_missed_the_press(site) -> None:
 @pytest.mark.parametrize("is_owner", [True, False])
 def test_release_runs_nothing_if_its_press_was_lost(site, is_owner: bool) -> None:
     owner = site.owner("hall")
-    lost = owner if is_owner else next(node for node in site.nodes.values() if node not in (owner, site.leader()))
+    lost = (
+        owner
+        if is_owner
+        else next(node for node in site.nodes.values() if node not in (owner, site.leader()))
+    )
     assert put_step(owner, 7)
     with RawCa(lost.epics) as client:
         channel = client.channel(pv("step:SP"))
@@ -123,7 +133,9 @@ def test_release_runs_nothing_after_the_only_node_has_restarted(tmp_path) -> Non
 
 
 def test_pv_that_was_never_read_is_invalid_and_has_a_time(tmp_path):
-    text = site_toml().replace("ramp = 1.0", 'ramp = 1.0 }\nunread = { register = "holding:60", type = "u16", poll = false')
+    text = site_toml().replace(
+        "ramp = 1.0", 'ramp = 1.0 }\nunread = { register = "holding:60", type = "u16", poll = false'
+    )
     with running_site(tmp_path, text, epics=True) as site:
         for kind in (Libca, Pvxs):
             with contextlib.closing(kind()) as client:
@@ -166,7 +178,10 @@ def test_node_that_has_lost_the_owner_disconnects_and_a_lone_owner_still_answers
 
 def test_site_that_publishes_without_a_listening_node_has_an_alarm(tmp_path):
     with running_site(tmp_path, site_toml()) as site:
-        until(lambda: "no node listens for EPICS clients" in site.cli("alarms", "--json"), "the alarm is raised")
+        until(
+            lambda: "no node listens for EPICS clients" in site.cli("alarms", "--json"),
+            "the alarm is raised",
+        )
 
 
 @pytest.mark.parametrize("kind", [Caproto, pytest.param(Pvxs, marks=pytest.mark.quick)])
@@ -175,8 +190,14 @@ def test_put_needs_the_token_of_its_network(tmp_path, kind):
         set_secret(site, "hutch", site.cli("token", "create", "hutch", "operator", "--site"))
 
     publish = '[publish.all]\nepics = ["ca", "pva"]\n'
-    publish += 'clients = [{ from = "127.0.0.1", writes = { secret = "hutch" } }, { from = "127.0.0.2", writes = true }]'
-    with running_site(tmp_path, site_toml(publish), secrets=secrets, epics=True) as site, contextlib.closing(kind()) as client:
+    publish += (
+        'clients = [{ from = "127.0.0.1", writes = { secret = "hutch" } }, { from = "127.0.0.2", '
+        "writes = true }]"
+    )
+    with (
+        running_site(tmp_path, site_toml(publish), secrets=secrets, epics=True) as site,
+        contextlib.closing(kind()) as client,
+    ):
         reading(site.lab, tag("level"))
         client.put(pv("level:SP"), 1.0)
         assert "token:hutch" in site.cli("audit")

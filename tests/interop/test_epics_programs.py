@@ -1,4 +1,6 @@
-"""PyDM and Bluesky as clients of the EPICS servers. Each runs in its own process, because it brings its own copy of libca."""
+"""PyDM and Bluesky as clients of the EPICS servers. Each runs in its own process, because it brings
+its own copy of libca.
+"""
 
 import subprocess
 import sys
@@ -26,7 +28,7 @@ timer = QTimer(interval=200, timeout=check)
 timer.start()
 QTimer.singleShot(30_000, lambda: application.exit(1))
 sys.exit(application.exec_())
-"""
+"""  # noqa: E501
 SCAN = """
 import sys
 from bluesky import RunEngine, plans
@@ -50,18 +52,22 @@ if sys.argv[1] == "pva":
         assert "out_of_limits" in repr(error) + repr(error.__cause__), error
     else:
         raise AssertionError("a refused put must end the scan")
-"""
+"""  # noqa: E501
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("site"), site_toml(), nodes=3, epics=True, more_toml=LONG_LEASE) as site:
+    with running_site(
+        tmp_path_factory.mktemp("site"), site_toml(), nodes=3, epics=True, more_toml=LONG_LEASE
+    ) as site:
         reading(site.lab, tag("level"))
         yield site
 
 
 def run(program, argument):
-    result = subprocess.run([sys.executable, "-c", program, argument], capture_output=True, text=True, timeout=120)
+    result = subprocess.run(
+        [sys.executable, "-c", program, argument], capture_output=True, text=True, timeout=120
+    )
     assert result.returncode == 0, result.stdout[-1000:] + result.stderr[-3000:]
 
 

@@ -1,4 +1,6 @@
-"""A good value is live, a faulty variable spoils only its own tag, and no change is lost silently."""
+"""A good value is live, a faulty variable spoils only its own tag, and no change is lost
+silently.
+"""
 
 import peers
 import pytest
@@ -16,12 +18,17 @@ def plc(tmp_path):
 
 
 def plc_site(plc, more="", poll="50ms", level=""):
-    text = plc.site_toml(f'poll = "{poll}"\ntimeout = "10s"', with_tags=False) + method("fault", "string(40)")
+    text = plc.site_toml(f'poll = "{poll}"\ntimeout = "10s"', with_tags=False) + method(
+        "fault", "string(40)"
+    )
     return text + variable("level", f'type = "f64", access = "rw", safe = 0{level}') + more
 
 
 def interlock(name, require, output=LEVEL):
-    return f'[interlocks.{name}]\nstage = "protect"\nmax_age = "1h"\nrequire = "{require}"\ntags = ["{output}"]\n'
+    return (
+        f'[interlocks.{name}]\nstage = "protect"\nmax_age = "1h"\nrequire = "{require}"\n'
+        f'tags = ["{output}"]\n'
+    )
 
 
 def inject(site, fault):
@@ -34,7 +41,9 @@ def active_alarms(site, part):
 
 @pytest.mark.quick
 def test_odd_value_spoils_at_most_its_own_tag_and_a_faulty_server_all(plc, tmp_path):
-    tags = variable("note", 'type = "string(20)", monitor = true') + variable("trace", 'type = "f64", index = 0')
+    tags = variable("note", 'type = "string(20)", monitor = true') + variable(
+        "trace", 'type = "f64", index = 0'
+    )
     with running_site(tmp_path, plc_site(plc, tags), secrets=plc.secrets) as site:
         inject(site, "latin-1")
         reading(site.lab, "hall/dev/note", value="90 °C")
@@ -62,9 +71,16 @@ def test_pulses_that_a_poll_has_overtaken_trip_their_interlocks(plc, tmp_path):
 @pytest.mark.quick
 def test_secop_pulse_during_a_command_trips_its_interlock(tmp_path):
     with peers.Frappy(tmp_path / "peer") as peer:
-        text = peer.site_toml('timeout = "10s"', with_tags=False) + f'tags.count = {{ {peer.source("count")}, type = "i32" }}\n'
-        text += f'tags.level = {{ {peer.source("level")}, type = "f64", access = "rw", safe = 0 }}\n'
-        text += 'tags.glitch = { command = "t:_glitch", type = "bool", access = "w", action = true }\n'
+        text = (
+            peer.site_toml('timeout = "10s"', with_tags=False)
+            + f'tags.count = {{ {peer.source("count")}, type = "i32" }}\n'
+        )
+        text += (
+            f'tags.level = {{ {peer.source("level")}, type = "f64", access = "rw", safe = 0 }}\n'
+        )
+        text += (
+            'tags.glitch = { command = "t:_glitch", type = "bool", access = "w", action = true }\n'
+        )
         with running_site(tmp_path, text + interlock("code", f"{COUNT} != 101")) as site:
             until(lambda: "healthy" in site.cli("interlocks"), "the interlock is healthy")
             site.lab.run("hall/dev/glitch")
@@ -85,7 +101,9 @@ def test_refused_or_silent_monitor_raises_an_alarm_and_is_requested_again(plc, t
 
 def test_edit_closes_the_session(plc, tmp_path):
     # asyncua keeps an abandoned session only if it has a subscription.
-    with running_site(tmp_path, plc_site(plc, level=", monitor = true"), secrets=plc.secrets) as site:
+    with running_site(
+        tmp_path, plc_site(plc, level=", monitor = true"), secrets=plc.secrets
+    ) as site:
         reading(site.lab, LEVEL)
         site.apply(plc_site(plc, variable("count", 'type = "i32"'), poll="60ms"))
         reading(site.lab, COUNT, value=7)
@@ -96,15 +114,23 @@ def test_edit_closes_the_session(plc, tmp_path):
 @pytest.mark.quick
 def test_unanswered_pv_in_its_own_request_spoils_only_itself_unless_it_is_the_only_one(tmp_path):
     with peers.CaprotoIoc(tmp_path / "peer") as peer:
-        text = peer.site_toml('tags.hung = { pv = "T:hung", type = "f64", poll = "200ms" }', with_tags=False)
+        text = peer.site_toml(
+            'tags.hung = { pv = "T:hung", type = "f64", poll = "200ms" }', with_tags=False
+        )
         flag = 'tags.flag = { pv = "T:flag", type = "bool", access = "rw" }'
-        # The device works at first, because a takeover that reaches no device suppresses `comm-fault` for a minute.
+        # The device works at first, because a takeover that reaches no device suppresses
+        # `comm-fault` for a minute.
         with running_site(tmp_path, peer.site_toml(flag, with_tags=False)) as site:
             site.lab.set("hall/dev/flag", False, wait="verified")
             site.apply(text)
-            until(lambda: active_alarms(site, "comm-fault"), "a device without any answer has failed")
+            until(
+                lambda: active_alarms(site, "comm-fault"), "a device without any answer has failed"
+            )
             site.apply(text + flag)
-            until(lambda: "not for this PV" in (site.lab.get("hall/dev/hung").why or ""), "only the PV has failed")
+            until(
+                lambda: "not for this PV" in (site.lab.get("hall/dev/hung").why or ""),
+                "only the PV has failed",
+            )
             until(lambda: not active_alarms(site, "comm-fault"), "the device works")
             site.lab.set("hall/dev/flag", True, wait="verified")
             reading(site.lab, "hall/dev/hung", value=1)
@@ -143,11 +169,16 @@ def test_stopped_counter_raises_an_alarm_and_the_safe_value_is_written(ioc, tmp_
         site.lab.run("hall/dev/stop")
         assert "cycle has not changed" in reading(site.lab, LEVEL, "uncertain:source").why
         reading(site.lab, "hall/dev/heater", "uncertain:source", value=0)
-        until(lambda: active_alarms(site, "comm-fault") and active_alarms(site, "not-safe"), "both alarms are raised")
+        until(
+            lambda: active_alarms(site, "comm-fault") and active_alarms(site, "not-safe"),
+            "both alarms are raised",
+        )
 
 
 @pytest.mark.parametrize("quality", ["good", "uncertain:source"])
-def test_takeover_policy_waits_for_the_counter_and_also_applies_to_a_stopped_device(ioc, tmp_path, quality):
+def test_takeover_policy_waits_for_the_counter_and_also_applies_to_a_stopped_device(
+    ioc, tmp_path, quality
+):
     with running_site(tmp_path, ioc.site_toml(STOPPABLE, with_tags=False)) as site:
         site.lab.set("hall/dev/heater", 30, wait="verified")
         if quality != "good":

@@ -53,7 +53,9 @@ def site(tmp_path, monkeypatch):
 def start_move(site):
     """Starts a move that takes a quarter of an hour."""
     put("mtr1.VELO", 0.01)
-    command = until(lambda: site.lab.set(MOTOR, 9, wait="written", check=False), "the setpoint is accepted")
+    command = until(
+        lambda: site.lab.set(MOTOR, 9, wait="written", check=False), "the setpoint is accepted"
+    )
     until(lambda: get("DMOV") == 0, "the motor moves")
     return command
 
@@ -61,7 +63,11 @@ def start_move(site):
 def test_imported_motor_is_verified_at_its_target(site):
     tags = tomllib.loads(site.text)["devices"]["dev"]["tags"]
     assert sorted(tags) == ["mtr1", "mtr1_dmov", "mtr1_rbv", "mtr1_stop"]
-    assert (tags["mtr1"]["verify"]["readback"], tags["mtr1"]["done"], tags["mtr1"]["stop"]) == ("mtr1_rbv", "mtr1_dmov", "mtr1_stop")
+    assert (tags["mtr1"]["verify"]["readback"], tags["mtr1"]["done"], tags["mtr1"]["stop"]) == (
+        "mtr1_rbv",
+        "mtr1_dmov",
+        "mtr1_stop",
+    )
     site.lab.set(MOTOR, 0.5, wait="verified")
     assert (get("DMOV"), get("RBV")) == (1, 0.5)
     site.lab.stop(MOTOR)
@@ -106,13 +112,18 @@ def test_interlock_stops_every_move(site):
     site.apply(site.text + INTERLOCK)
     command = start_move(site)
     put("mtr2.ACCL", 9)
-    until(lambda: get("DMOV") == 1 and site.lab.command(command.id).state == "cancelled", "the move is stopped")
+    until(
+        lambda: get("DMOV") == 1 and site.lab.command(command.id).state == "cancelled",
+        "the move is stopped",
+    )
     put("mtr1", 8)
     until(lambda: get("VAL") < 8 and get("DMOV") == 1, "the move of another client is stopped")
 
 
 def test_interlock_stops_a_move_before_it_writes_the_safe_value(site):
-    site.apply(site.text.replace('stop = "mtr1_stop"', 'stop = "mtr1_stop"\nsafe = 0.0') + INTERLOCK)
+    site.apply(
+        site.text.replace('stop = "mtr1_stop"', 'stop = "mtr1_stop"\nsafe = 0.0') + INTERLOCK
+    )
     start_move(site)
     until(lambda: get("RBV") > 0, "the motor has left its safe position")
     put("mtr1.VELO", 1)

@@ -27,16 +27,24 @@ def variable(name, keys):
 
 
 def method(name, kind="bool"):
-    return f'tags.{name} = {{ node = "nsu=urn:plc;s=T", method = "nsu=urn:plc;s={name}", type = "{kind}", access = "w", action = true }}\n'
+    return (
+        f'tags.{name} = {{ node = "nsu=urn:plc;s=T", method = "nsu=urn:plc;s={name}", type = '
+        f'"{kind}", access = "w", action = true }}\n'
+    )
 
 
 def wait_for_reason(site, text):
     until(lambda: text in (reading(site.lab, LEVEL, "bad:").why or ""), f"the reason has {text}")
 
 
-@pytest.mark.parametrize("kind", [pytest.param(peers.Asyncua, marks=pytest.mark.quick), peers.NodeOpcua])
+@pytest.mark.parametrize(
+    "kind", [pytest.param(peers.Asyncua, marks=pytest.mark.quick), peers.NodeOpcua]
+)
 def test_only_the_certificate_with_the_fingerprint_is_trusted(kind, tmp_path):
-    with kind(tmp_path / "peer") as peer, running_site(tmp_path, peer.site_toml(), secrets=peer.secrets) as site:
+    with (
+        kind(tmp_path / "peer") as peer,
+        running_site(tmp_path, peer.site_toml(), secrets=peer.secrets) as site,
+    ):
         reading(site.lab, LEVEL)
         peer.kill()
         peer.renew_certificate()
@@ -57,7 +65,11 @@ def test_encryption_is_never_dropped_silently(kind, tmp_path):
 
 def test_untrusted_client_is_told_the_remedy(kind, tmp_path):
     with kind(tmp_path / "peer") as peer:
-        result = subprocess.run([peers.PROGRAM, "device", "probe", peer.probe_arguments()[0]], capture_output=True, text=True)
+        result = subprocess.run(
+            [peers.PROGRAM, "device", "probe", peer.probe_arguments()[0]],
+            capture_output=True,
+            text=True,
+        )
         assert result.returncode != 0
         assert peer.fingerprint in result.stderr and "the client certificate" in result.stderr
 
@@ -68,7 +80,11 @@ def test_user_and_password(kind, tmp_path):
         set_secret(site, "plc", "wrong")
 
     with kind(tmp_path / "peer", login=["operator", "sesame"]) as peer:
-        with running_site(tmp_path, peer.site_toml('user = "operator"\npassword = { secret = "plc" }'), secrets=secrets) as site:
+        with running_site(
+            tmp_path,
+            peer.site_toml('user = "operator"\npassword = { secret = "plc" }'),
+            secrets=secrets,
+        ) as site:
             wait_for_reason(site, "check the user and the password")
             set_secret(site, "plc", "sesame")
             reading(site.lab, LEVEL)
@@ -76,17 +92,26 @@ def test_user_and_password(kind, tmp_path):
 
 
 def test_address_is_used_although_the_endpoint_names_an_unknown_host(kind, tmp_path):
-    with kind(tmp_path / "peer", encrypts=False) as peer, running_site(tmp_path, peer.site_toml()) as site:
+    with (
+        kind(tmp_path / "peer", encrypts=False) as peer,
+        running_site(tmp_path, peer.site_toml()) as site,
+    ):
         client = Client(f"opc.tcp://{peer.endpoint}/plc")
         try:
-            assert all("//plc.invalid:" in endpoint.EndpointUrl for endpoint in client.connect_and_get_server_endpoints())
+            assert all(
+                "//plc.invalid:" in endpoint.EndpointUrl
+                for endpoint in client.connect_and_get_server_endpoints()
+            )
         finally:
             client.tloop.stop()
         reading(site.lab, LEVEL, value=20)
 
 
 def test_nodes_are_found_after_the_namespace_indices_have_moved(kind, tmp_path):
-    with kind(tmp_path / "peer") as peer, running_site(tmp_path, peer.site_toml(), secrets=peer.secrets) as site:
+    with (
+        kind(tmp_path / "peer") as peer,
+        running_site(tmp_path, peer.site_toml(), secrets=peer.secrets) as site,
+    ):
         site.lab.set(LEVEL, 3, wait="verified")
         peer.kill()
         peer.options["namespaces"] = ["urn:other", "urn:plc"]
@@ -96,8 +121,15 @@ def test_nodes_are_found_after_the_namespace_indices_have_moved(kind, tmp_path):
 
 
 def test_write_is_the_bare_value_in_the_type_of_its_node(kind, tmp_path):
-    more = variable("single", 'type = "f64", access = "rw"') + variable("wide", 'type = "u64", access = "rw"') + method("fill", "i32")
-    with kind(tmp_path / "peer") as peer, running_site(tmp_path, peer.site_toml() + more, secrets=peer.secrets) as site:
+    more = (
+        variable("single", 'type = "f64", access = "rw"')
+        + variable("wide", 'type = "u64", access = "rw"')
+        + method("fill", "i32")
+    )
+    with (
+        kind(tmp_path / "peer") as peer,
+        running_site(tmp_path, peer.site_toml() + more, secrets=peer.secrets) as site,
+    ):
         for name, value in [("single", 0.1), ("wide", 2**64 - 1)]:
             site.lab.set(f"hall/dev/{name}", value, wait="verified")
             assert site.lab.measure(f"hall/dev/{name}").value == value
@@ -106,10 +138,16 @@ def test_write_is_the_bare_value_in_the_type_of_its_node(kind, tmp_path):
 
 
 @pytest.mark.parametrize(("poll", "is_silenced"), [("1h", False), ("500ms", True)])
-def test_monitor_adds_changes_and_polls_replace_a_silent_subscription(kind, tmp_path, poll, is_silenced):
+def test_monitor_adds_changes_and_polls_replace_a_silent_subscription(
+    kind, tmp_path, poll, is_silenced
+):
     with kind(tmp_path / "peer") as peer:
-        text = peer.site_toml(f'poll = "{poll}"', with_tags=False) + variable("level", 'type = "f64", monitor = true')
-        with running_site(tmp_path, text + method("fill", "f64") + method("silence"), secrets=peer.secrets) as site:
+        text = peer.site_toml(f'poll = "{poll}"', with_tags=False) + variable(
+            "level", 'type = "f64", monitor = true'
+        )
+        with running_site(
+            tmp_path, text + method("fill", "f64") + method("silence"), secrets=peer.secrets
+        ) as site:
             reading(site.lab, LEVEL, value=20)
             if is_silenced:
                 site.lab.run("hall/dev/silence")
@@ -118,25 +156,43 @@ def test_monitor_adds_changes_and_polls_replace_a_silent_subscription(kind, tmp_
 
 
 def test_sessions_of_dead_owners_do_not_lock_their_successors_out(kind, tmp_path):
-    with kind(tmp_path / "peer", sessions=4) as peer, running_site(tmp_path, peer.site_toml(), nodes=3, secrets=peer.secrets) as site:
+    with (
+        kind(tmp_path / "peer", sessions=4) as peer,
+        running_site(tmp_path, peer.site_toml(), nodes=3, secrets=peer.secrets) as site,
+    ):
         for number in range(10):
             reading(site.lab, LEVEL)
             owner, killed_at = site.owner("hall"), time.monotonic()
             owner.kill()
-            with labkeeper.connect(",".join(node.endpoint for node in site.nodes.values() if node is not owner), timeout=30) as lab:
-                until(lambda lab=lab, owner=owner: (now := lab.get(LEVEL)).is_good and now.owner != owner.name, "the successor reads")
+            with labkeeper.connect(
+                ",".join(node.endpoint for node in site.nodes.values() if node is not owner),
+                timeout=30,
+            ) as lab:
+                until(
+                    lambda lab=lab, owner=owner: (
+                        (now := lab.get(LEVEL)).is_good and now.owner != owner.name
+                    ),
+                    "the successor reads",
+                )
             # The bound is the server's session timeout of 10 s, and not the speed of this host.
             assert time.monotonic() - killed_at < 15, f"takeover {number}"
             owner.start()
 
 
 @pytest.mark.quick
-def test_long_method_takes_a_state_and_returns_its_result_while_polls_continue(tmp_path: Path) -> None:
+def test_long_method_takes_a_state_and_returns_its_result_while_polls_continue(
+    tmp_path: Path,
+) -> None:
     speed, weigh, file = "hall/dev/speed", "hall/dev/weigh", tmp_path / "imported.toml"
-    with peers.Asyncua(tmp_path / "peer", encrypts=False, balance=True) as peer, running_site(tmp_path, "") as site:
+    with (
+        peers.Asyncua(tmp_path / "peer", encrypts=False, balance=True) as peer,
+        running_site(tmp_path, "") as site,
+    ):
         file.write_text(peer.site_toml(with_tags=False))
         site.cli("site", "import", file, "--opcua", "nsu=urn:plc;s=balance", "--writable")
-        site.apply(file.read_text().replace("needs_value = true", 'needs_value = true, timeout = "1m"'))
+        site.apply(
+            file.read_text().replace("needs_value = true", 'needs_value = true, timeout = "1m"')
+        )
         reading(site.lab, speed)
         with pytest.raises(labkeeper.DeviceFailed, match="defines no state 7"):
             site.lab.set(speed, 7, wait="verified")
@@ -146,17 +202,22 @@ def test_long_method_takes_a_state_and_returns_its_result_while_polls_continue(t
             with pytest.raises(labkeeper.Rejected, match="is dispatched"):
                 site.lab.run(weigh, "fast", key="once", wait="committed").cancel()
             with Client(f"opc.tcp://{peer.endpoint}/plc") as other:
-                other.get_node(f"ns={other.get_namespace_index('urn:plc')};s=is_stable").write_attribute(
-                    ua.AttributeIds.Value, ua.DataValue(ua.Variant(True))
-                )
+                other.get_node(
+                    f"ns={other.get_namespace_index('urn:plc')};s=is_stable"
+                ).write_attribute(ua.AttributeIds.Value, ua.DataValue(ua.Variant(True)))
             assert call.result().result == 12.5
-        site.apply(file.read_text().replace("needs_value = true", 'needs_value = true, timeout = "200ms"'))
+        site.apply(
+            file.read_text().replace("needs_value = true", 'needs_value = true, timeout = "200ms"')
+        )
         with pytest.raises(labkeeper.LabError, match="within 200ms"):
             site.lab.run(weigh, "slow")
 
 
 def test_slow_renewal_of_the_channel_loses_no_reading(tmp_path: Path) -> None:
-    with peers.Asyncua(tmp_path / "peer", encrypts=False, slow_renewals=True) as peer, running_site(tmp_path, peer.site_toml()) as site:
+    with (
+        peers.Asyncua(tmp_path / "peer", encrypts=False, slow_renewals=True) as peer,
+        running_site(tmp_path, peer.site_toml()) as site,
+    ):
         reading(site.lab, "hall/dev/count", value=100)
 
         def recorded() -> str:

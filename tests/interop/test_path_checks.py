@@ -1,4 +1,6 @@
-"""A standby's checks of a device with one connection. The kernel's counters of this network namespace show which packets arrive."""
+"""A standby's checks of a device with one connection. The kernel's counters of this network
+namespace show which packets arrive.
+"""
 
 import os
 from pathlib import Path
@@ -21,7 +23,11 @@ PING_GROUPS = Path("/proc/sys/net/ipv4/ping_group_range")
 
 
 def counter(file: str, table: str, name: str) -> int:
-    names, values = (line.split() for line in Path("/proc/net", file).read_text().splitlines() if line.startswith(f"{table}:"))
+    names, values = (
+        line.split()
+        for line in Path("/proc/net", file).read_text().splitlines()
+        if line.startswith(f"{table}:")
+    )
     return int(values[names.index(name)])
 
 

@@ -34,8 +34,15 @@ def site(tmp_path):
 
 def test_cryostat_is_imported_from_its_description_and_read(site):
     tags = tomllib.loads(site.text)["devices"]["dev"]["tags"]
-    assert (tags["cryo_value"]["unit"], tags["cryo_stop"]["action"], tags["cryo_status"]["labels"]["300"]) == ("K", True, "BUSY")
-    assert (tags["magnet_target"]["unit"], tags["magnet_target"]["limits"]) == ("T", {"min": -5, "max": 5})
+    assert (
+        tags["cryo_value"]["unit"],
+        tags["cryo_stop"]["action"],
+        tags["cryo_status"]["labels"]["300"],
+    ) == ("K", True, "BUSY")
+    assert (tags["magnet_target"]["unit"], tags["magnet_target"]["limits"]) == (
+        "T",
+        {"min": -5, "max": 5},
+    )
     assert 5 < reading(site.lab, tag("cryo_value")).value < 15
     assert site.lab.set(tag("cryo_ramp"), 6, wait="verified").state == "verified"
     assert site.lab.set(tag("t_scaled"), 1.23, wait="verified").state == "verified"
@@ -56,13 +63,23 @@ def test_stopped_drive_fails_at_once(site):
     command = site.lab.set(tag("magnet_target"), 2, wait="written")
     with socket.create_connection(("127.0.0.1", site.peer.port)) as other_client:
         other_client.sendall(b"do magnet:stop\n")
-        until(lambda: site.lab.command(command.id).state == "verify_failed", "the command has failed")
-    assert tomllib.loads(site.text)["devices"]["dev"]["tags"]["cryo_target"]["verify"].get("tolerance", 0) == 0
+        until(
+            lambda: site.lab.command(command.id).state == "verify_failed", "the command has failed"
+        )
+    assert (
+        tomllib.loads(site.text)["devices"]["dev"]["tags"]["cryo_target"]["verify"].get(
+            "tolerance", 0
+        )
+        == 0
+    )
 
 
 def test_stop_cancels_a_target_that_is_being_retried(site):
     target = tomllib.loads(site.text)["devices"]["dev"]["tags"]["magnet_target"]
-    assert (target["stop"], target["done"]) == ("magnet_stop", {"tag": "magnet_status", "equals": [100, 200]})
+    assert (target["stop"], target["done"]) == (
+        "magnet_stop",
+        {"tag": "magnet_status", "equals": [100, 200]},
+    )
     site.lab.set(tag("magnet_target"), 2, wait="written")
     command = site.lab.set(tag("magnet_target"), 3, expires="1h")
     reading(site.lab, tag("magnet_was_busy"), value=True)
@@ -103,15 +120,24 @@ def test_error_status_makes_the_value_bad_and_verifies_nothing(site):
 
 def test_other_equipment_is_neither_read_nor_written(site):
     site.apply(site.text.replace("cryo.lab", "oven.lab"))
-    until(lambda: "has the equipment_id cryo.lab" in (reading(site.lab, tag("t_level"), "bad:").why or ""), "the reason names the node")
+    until(
+        lambda: (
+            "has the equipment_id cryo.lab" in (reading(site.lab, tag("t_level"), "bad:").why or "")
+        ),
+        "the reason names the node",
+    )
     with pytest.raises(labkeeper.LabError):
         site.lab.set(tag("t_level"), 5, wait="written", timeout=1)
     probe = json.loads(site.cli("device", "probe", *site.peer.probe_arguments(), "--json"))
-    assert [variable["value"] for variable in probe["variables"] if variable["name"] == "t:_writes"] == ["0"]
+    assert [
+        variable["value"] for variable in probe["variables"] if variable["name"] == "t:_writes"
+    ] == ["0"]
 
 
 def test_command_keeps_to_a_one_sided_limit_and_may_take_the_default_reply_time(site) -> None:
-    assert tomllib.loads(site.text)["devices"]["dev"]["tags"]["stage_dwell"]["action"] == {"needs_value": True}
+    assert tomllib.loads(site.text)["devices"]["dev"]["tags"]["stage_dwell"]["action"] == {
+        "needs_value": True
+    }
     with pytest.raises(labkeeper.DeviceFailed, match="minimum is 0"):
         site.lab.run(tag("stage_dwell"), -5)
     assert site.lab.run(tag("stage_dwell"), 1.5).state == "written"

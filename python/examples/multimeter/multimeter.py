@@ -1,4 +1,6 @@
-"""PyMeasure's Keithley 2000 as a device, over the node's link. Try it: `labkeeper driver check examples/multimeter --sim`."""
+"""PyMeasure's Keithley 2000 as a device, over the node's link. Try it:
+`labkeeper driver check examples/multimeter --sim`.
+"""
 
 from pymeasure.instruments.keithley import Keithley2000
 

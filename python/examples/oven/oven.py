@@ -1,4 +1,6 @@
-"""The driver that the examples of the Python API reference use. Try it: `labkeeper driver check examples/oven --sim`."""
+"""The driver that the examples of the Python API reference use. Try it:
+`labkeeper driver check examples/oven --sim`.
+"""
 
 from collections.abc import Generator
 

@@ -4,7 +4,8 @@ import tango
 
 from labkeeper.driver import DeviceError, Driver, action, tag
 
-# It must not exceed the device's `effect`. PyTango's default of 3 s would let a write be under way after a takeover.
+# It must not exceed the device's `effect`. PyTango's default of 3 s would let a write be under way
+# after a takeover.
 TIMEOUT_MS = 500
 
 
@@ -38,8 +39,13 @@ class TangoSupply(Driver):
         except self.expected:
             raise
         except tango.DevFailed as error:
-            # TANGO itself refuses with these reasons, before the device's code runs. After any other, the device may have acted.
-            is_refused = error.args[0].reason in ("API_WAttrOutsideLimit", "API_AttrNotAllowed", "API_CommandNotAllowed")
+            # TANGO itself refuses with these reasons, before the device's code runs. After any
+            # other, the device may have acted.
+            is_refused = error.args[0].reason in (
+                "API_WAttrOutsideLimit",
+                "API_AttrNotAllowed",
+                "API_CommandNotAllowed",
+            )
             raise (DeviceError if is_refused else OSError)(error.args[0].desc) from error
 
     @tag(unit="V")

@@ -3,14 +3,22 @@
     lab = labkeeper.connect("lab-a:7600,lab-b:7600")
     lab.get("cryo/chiller-1/outlet_temperature")
 
-`labkeeper.aio` has the same API for asyncio. `labkeeper.qt` has widgets, `labkeeper.ophyd` has signals for Bluesky, and
-`labkeeper.driver` is for writing instrument drivers.
+`labkeeper.aio` has the same API for asyncio. `labkeeper.qt` has widgets, `labkeeper.ophyd` has
+signals for Bluesky, and `labkeeper.driver` is for writing instrument drivers.
 """
 
 from ._devices import Device, Tag
 from ._follow import Batch, Sample
 from ._logbook import Note, NoteVersion
-from ._presets import ComparedRow, Preset, PresetRow, PresetSummary, Restore, RestoredRow, RestoreStopped
+from ._presets import (
+    ComparedRow,
+    Preset,
+    PresetRow,
+    PresetSummary,
+    Restore,
+    RestoredRow,
+    RestoreStopped,
+)
 from ._program_runs import ProgramRun, ProgramStep
 from ._run_documents import RunSetting
 from ._run_recording import Recording

@@ -22,10 +22,16 @@ def alarms(session: Session, *, all: bool = False) -> Plan[list[Alarm]]:
     return AlarmTable(_alarm(session, status) for status in response.alarms)
 
 
-def handle(session: Session, /, method: str, alarm: str, duration: Duration | None = None, **fields: Any) -> Plan[Alarm]:
+def handle(
+    session: Session, /, method: str, alarm: str, duration: Duration | None = None, **fields: Any
+) -> Plan[Alarm]:
     if duration is not None:
-        fields["until_unix_ns"] = round(((yield from session.nodes.site_time(session.until())) + seconds(duration)) * 1e9)
-    return _alarm(session, (yield from session.mutate(f"AlarmService/{method}", alarm=alarm, **fields)).alarm)
+        fields["until_unix_ns"] = round(
+            ((yield from session.nodes.site_time(session.until())) + seconds(duration)) * 1e9
+        )
+    return _alarm(
+        session, (yield from session.mutate(f"AlarmService/{method}", alarm=alarm, **fields)).alarm
+    )
 
 
 def _alarm(session: Session, status: Message) -> Alarm:

@@ -29,16 +29,19 @@ DTYPES = {
     "f32": "float32",
     "f64": "float64",
 }
-# The time that a node gets for each message, in addition to the attempt's timeout. A message has 256 KiB, which takes 2 s at 1 Mbit/s.
+# The time that a node gets for each message, in addition to the attempt's timeout. A message has
+# 256 KiB, which takes 2 s at 1 Mbit/s.
 MESSAGE_TIMEOUT_S = 2.0
 _GET = "ArrayService/GetArray"
 _UNIMPLEMENTED = 12
 
 
 def array(session: Session, tag: str, *, timeout: Duration | None = None) -> Plan[Reading]:
-    """Returns the latest array of an array tag, without reading the device. The reading's `value` is a NumPy array.
+    """Returns the latest array of an array tag, without reading the device. The reading's `value`
+    is a NumPy array.
 
-    If the owner has no array, the quality is bad and `value` is None. A new owner has none until it has read the tag.
+    If the owner has no array, the quality is bad and `value` is None. A new owner has none until it
+    has read the tag.
 
     Args:
         tag: The array tag.
@@ -54,10 +57,14 @@ def array(session: Session, tag: str, *, timeout: Duration | None = None) -> Pla
     return readings[tag]
 
 
-def fetch_measured(session: Session, measured: Mapping[str, Message], until: float) -> Plan[dict[str, Any] | None]:
-    """Fetches the arrays of the `TagReading` messages that were just measured. Returns None if a takeover has lost one of them.
+def fetch_measured(
+    session: Session, measured: Mapping[str, Message], until: float
+) -> Plan[dict[str, Any] | None]:
+    """Fetches the arrays of the `TagReading` messages that were just measured. Returns None if a
+    takeover has lost one of them.
 
-    A later read may have replaced an array. The message then gets the time and the summary of that read.
+    A later read may have replaced an array. The message then gets the time and the summary of that
+    read.
     """
     arrays: dict[str, Any] = {}
     for tag, reading in measured.items():
@@ -74,11 +81,15 @@ def fetch_measured(session: Session, measured: Mapping[str, Message], until: flo
 
 
 def to_numpy(element: str, shape: Sequence[int], data: bytearray) -> Any:
-    """Returns an array that uses the memory of `data`. Raises `ValueError` if the data does not match the shape."""
+    """Returns an array that uses the memory of `data`. Raises `ValueError` if the data does not
+    match the shape.
+    """
     numpy = _import_numpy()
     dtype = numpy.dtype(DTYPES[element]).newbyteorder("<")
     if len(data) != math.prod(shape) * dtype.itemsize:
-        raise ValueError(f"{len(data)} bytes do not match the type {element} and the shape {list(shape)}")
+        raise ValueError(
+            f"{len(data)} bytes do not match the type {element} and the shape {list(shape)}"
+        )
     return numpy.frombuffer(data, dtype).astype(DTYPES[element], copy=False).reshape(tuple(shape))
 
 
@@ -86,7 +97,9 @@ def _import_numpy() -> Any:
     try:
         return importlib.import_module("numpy")
     except ModuleNotFoundError as error:
-        raise ModuleNotFoundError("array tags need NumPy: pip install 'labkeeper[numpy]'", name=error.name) from None
+        raise ModuleNotFoundError(
+            "array tags need NumPy: pip install 'labkeeper[numpy]'", name=error.name
+        ) from None
 
 
 def _fetch(session: Session, tag: str, until: float) -> Plan[tuple[Message, Any]]:
@@ -104,14 +117,24 @@ def _fetch(session: Session, tag: str, until: float) -> Plan[tuple[Message, Any]
                     data += message.data
         except Refusal as refusal:
             if refusal.status == _UNIMPLEMENTED:
-                raise Rejected(f"the node at {endpoint} is too old for arrays", "LAB4016", "Install 0.3 or later on every node.") from None
+                raise Rejected(
+                    f"the node at {endpoint} is too old for arrays",
+                    "LAB4016",
+                    "Install 0.3 or later on every node.",
+                ) from None
             raise
         if header is None:
             raise TransportError("the response has no message")
         if header.element and header.element not in DTYPES:
-            raise Rejected(f"{tag} has the unknown element type {header.element}", "LAB5001", "Upgrade the labkeeper package.")
+            raise Rejected(
+                f"{tag} has the unknown element type {header.element}",
+                "LAB5001",
+                "Upgrade the labkeeper package.",
+            )
         try:
-            return header.reading, to_numpy(header.element, header.shape, data) if header.element else None
+            return header.reading, to_numpy(
+                header.element, header.shape, data
+            ) if header.element else None
         except ValueError as error:
             raise TransportError(error) from None
 

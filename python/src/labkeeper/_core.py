@@ -1,4 +1,5 @@
-"""Node selection, retries and failover, without I/O. A *plan* is a generator that yields I/O steps, and a *shell* executes them.
+"""Node selection, retries and failover, without I/O. A *plan* is a generator that yields I/O steps,
+and a *shell* executes them.
 
 plan ── Call, OpenStream, ReadStream, Sleep, Emit ──► shell (blocking sockets, or asyncio)
      ◄── the result, or a thrown TransportError or Refusal ──┘
@@ -17,27 +18,31 @@ from ._web import Refusal, TransportError
 from ._wire import Message
 from .errors import ClockWarning, InDoubt, Rejected, Unreachable
 
-# The time without a response after which the next node is tried. An election takes 0.4 s, and a commit takes milliseconds. The timeout
-# doubles after every round in which no node responds, up to a factor of 8, so that slow links and busy sites still work.
+# The time without a response after which the next node is tried. An election takes 0.4 s, and a
+# commit takes milliseconds. The timeout doubles after every round in which no node responds, up to
+# a factor of 8, so that slow links and busy sites still work.
 ATTEMPT_TIMEOUT_S = 1.0
-# The pause between two rounds, which is a tenth of the duration of an election. It grows by the same factor as the attempt timeout.
+# The pause between two rounds, which is a tenth of the duration of an election. It grows by the
+# same factor as the attempt timeout.
 BACKOFF_S = 0.05
 BACKOFF_FACTOR_MAX = 8
 # How long a node's cluster status is cached. Membership changes take minutes.
 STATUS_TTL_S = 60.0
-# How often the client checks that the node it reads from has a quorum. Two checks fit into the duration of a takeover.
+# How often the client checks that the node it reads from has a quorum. Two checks fit into the
+# duration of a takeover.
 QUORUM_CHECK_EVERY_S = 1.0
-# After a failed search for a node with a quorum, the client skips the check for this multiple of the search's duration. A site without a
-# quorum is therefore readable nine tenths of the time.
+# After a failed search for a node with a quorum, the client skips the check for this multiple of
+# the search's duration. A site without a quorum is therefore readable nine tenths of the time.
 QUORUM_CHECK_BACKOFF = 9
 # The HTTP date has a resolution of one second, so a smaller skew cannot be measured.
 SKEW_MIN_S = 2.0
 
-# The gRPC statuses that concern the node rather than the request: cancelled, unknown, deadline exceeded, resource exhausted, aborted,
-# internal and unavailable.
+# The gRPC statuses that concern the node rather than the request: cancelled, unknown, deadline
+# exceeded, resource exhausted, aborted, internal and unavailable.
 _TRANSIENT = {1, 2, 4, 8, 10, 13, 14}
 _NOT_INITIALISED, _TOO_LARGE, _CREDENTIAL_NEEDED = "LAB4002", "LAB5005", "LAB8001"
-# Permission denied, and unauthenticated. A node returns these before it checks whether an earlier attempt took effect.
+# Permission denied, and unauthenticated. A node returns these before it checks whether an earlier
+# attempt took effect.
 _AUTH_FAILURES = {7, 16}
 _STATUS = "ClusterService/GetClusterStatus"
 
@@ -56,7 +61,9 @@ class OpenStream(Call):
 
 
 class ReadStream(NamedTuple):
-    """Reads all messages that have arrived on the stream. The result has at least one message, or none at the end of the stream."""
+    """Reads all messages that have arrived on the stream. The result has at least one message, or
+    none at the end of the stream.
+    """
 
     timeout: float
 
@@ -77,9 +84,13 @@ Plan = Generator[Step, Any, T]
 
 
 class Clock:
-    """The site time. Deadlines are absolute, so with a local clock that is five minutes slow, every command would already have expired."""
+    """The site time. Deadlines are absolute, so with a local clock that is five minutes slow, every
+    command would already have expired.
+    """
 
-    def __init__(self, wall: Callable[[], float] = time.time, monotonic: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self, wall: Callable[[], float] = time.time, monotonic: Callable[[], float] = time.monotonic
+    ) -> None:
         self.wall, self.monotonic = wall, monotonic
         self._offset_s = 0.0
         self._origin = math.inf
@@ -90,11 +101,15 @@ class Clock:
 
     @property
     def is_known(self) -> bool:
-        """Whether a node has reported its time since the local clock was last set or the computer was suspended."""
+        """Whether a node has reported its time since the local clock was last set or the computer
+        was suspended.
+        """
         return abs(self.wall() - self.monotonic() - self._origin) < SKEW_MIN_S / 2
 
     def update(self, date: float, took: float) -> None:
-        """Updates the offset from a response's date, which was taken within the last `took` seconds and truncated to a whole second."""
+        """Updates the offset from a response's date, which was taken within the last `took` seconds
+        and truncated to a whole second.
+        """
         if took > SKEW_MIN_S and self.is_known:
             return
         wall = self.wall()
@@ -103,25 +118,35 @@ class Clock:
         self._origin = wall - self.monotonic()
 
     def check(self, date: float, took: float) -> None:
-        """Marks the site time as unknown if a response's date contradicts it. Older nodes use their own clock for most responses."""
+        """Marks the site time as unknown if a response's date contradicts it. Older nodes use their
+        own clock for most responses.
+        """
         if abs(date + 0.5 - self.now()) >= SKEW_MIN_S + 1 + took:
             self._origin = math.inf
 
     def warn_once(self) -> None:
         if self._offset_s and not self._has_warned:
             self._has_warned = True
-            skew_text = f"{abs(self._offset_s):.0f} s {'behind' if self._offset_s > 0 else 'ahead of'}"
-            warnings.warn(f"this computer's clock is {skew_text} the site time; deadlines use the site time", ClockWarning, stacklevel=1)
+            skew_text = (
+                f"{abs(self._offset_s):.0f} s {'behind' if self._offset_s > 0 else 'ahead of'}"
+            )
+            warnings.warn(
+                f"this computer's clock is {skew_text} the site time; deadlines use the site time",
+                ClockWarning,
+                stacklevel=1,
+            )
 
 
 class Nodes:
     """The nodes of one site, in order of preference.
 
-    Threads share this object without a lock, because a fork could leave a lock held. Each change is a single assignment, and a lost update
-    only costs one attempt.
+    Threads share this object without a lock, because a fork could leave a lock held. Each change is
+    a single assignment, and a lost update only costs one attempt.
     """
 
-    def __init__(self, endpoints: Iterable[str], clock: Clock, find_token: Callable[[], bool] = lambda: False) -> None:
+    def __init__(
+        self, endpoints: Iterable[str], clock: Clock, find_token: Callable[[], bool] = lambda: False
+    ) -> None:
         self.order = self._configured = tuple(dict.fromkeys(endpoints))
         self.clock, self._find_token = clock, find_token
         self._site = ""
@@ -143,15 +168,31 @@ class Nodes:
         self.clock.warn_once()
         return self.clock.now()
 
-    def call(self, method: str, fields: dict[str, Any], until: float, *, waits: float = 0.0, is_write: bool = False) -> Plan[Message]:
-        """Sends the same bytes to one node after another until one responds. `waits` is how long the request lets a node wait."""
+    def call(
+        self,
+        method: str,
+        fields: dict[str, Any],
+        until: float,
+        *,
+        waits: float = 0.0,
+        is_write: bool = False,
+    ) -> Plan[Message]:
+        """Sends the same bytes to one node after another until one responds. `waits` is how long
+        the request lets a node wait.
+        """
         request = _wire.encode(method, fields)
         return self.with_failover(
-            lambda endpoint, timeout: self._request(endpoint, method, request, timeout + waits), until, is_write=is_write
+            lambda endpoint, timeout: self._request(endpoint, method, request, timeout + waits),
+            until,
+            is_write=is_write,
         )
 
-    def with_failover(self, attempt: Callable[[str, float], Plan[T]], until: float, *, is_write: bool = False) -> Plan[T]:
-        """Runs an idempotent attempt at one node after another. Only the first attempt may start after `until`."""
+    def with_failover(
+        self, attempt: Callable[[str, float], Plan[T]], until: float, *, is_write: bool = False
+    ) -> Plan[T]:
+        """Runs an idempotent attempt at one node after another. Only the first attempt may start
+        after `until`.
+        """
         failures: dict[str, str] = {}
         in_doubt, factor = False, 1
         tried: set[str] = set()
@@ -162,10 +203,15 @@ class Nodes:
                 tried, factor = set(), min(2 * factor, BACKOFF_FACTOR_MAX)
                 continue
             tried.add(endpoint)
-            timeout = max(ATTEMPT_TIMEOUT_S, min(ATTEMPT_TIMEOUT_S * factor, until - self.clock.monotonic()))
+            timeout = max(
+                ATTEMPT_TIMEOUT_S, min(ATTEMPT_TIMEOUT_S * factor, until - self.clock.monotonic())
+            )
             may_take_effect = False
             try:
-                if self.clock.monotonic() - self._status_times.get(endpoint, -math.inf) > STATUS_TTL_S:
+                if (
+                    self.clock.monotonic() - self._status_times.get(endpoint, -math.inf)
+                    > STATUS_TTL_S
+                ):
                     yield from self._fetch_status(endpoint, timeout)
                 may_take_effect = is_write
                 return (yield from attempt(endpoint, timeout))
@@ -179,14 +225,25 @@ class Nodes:
                 if in_doubt and refusal.status in _AUTH_FAILURES:
                     break
                 if not _is_transient(refusal):
-                    raise Rejected(refusal.message, refusal.code or "LAB5001", refusal.remedy) from None
-                # Even after "no leader" the write is in doubt, because the node may have made earlier attempts of its own.
+                    raise Rejected(
+                        refusal.message, refusal.code or "LAB5001", refusal.remedy
+                    ) from None
+                # Even after "no leader" the write is in doubt, because the node may have made
+                # earlier attempts of its own.
                 in_doubt |= may_take_effect
             self.failed(endpoint)
         details = "; ".join(f"{endpoint}: {why}" for endpoint, why in failures.items())
         if in_doubt:
-            raise InDoubt(f"the request was sent, but not confirmed ({details})", "LAB4008", "Check its outcome before you retry.")
-        raise Unreachable(f"no node responds ({details})", "LAB4009", "Check the addresses, the network, and `labkeeper cluster status`.")
+            raise InDoubt(
+                f"the request was sent, but not confirmed ({details})",
+                "LAB4008",
+                "Check its outcome before you retry.",
+            )
+        raise Unreachable(
+            f"no node responds ({details})",
+            "LAB4009",
+            "Check the addresses, the network, and `labkeeper cluster status`.",
+        )
 
     def failed(self, endpoint: str) -> None:
         self._status_times.pop(endpoint, None)
@@ -217,14 +274,19 @@ class Nodes:
         return False
 
     def check_node(self, endpoint: str, timeout: float) -> Plan[None]:
-        """Raises `TransportError` if the node does not respond, or if it has no leader while another node has one."""
-        if not (yield from self._fetch_status(endpoint, timeout)) and (yield from self.switch_if_partitioned(endpoint)):
+        """Raises `TransportError` if the node does not respond, or if it has no leader while
+        another node has one.
+        """
+        if not (yield from self._fetch_status(endpoint, timeout)) and (
+            yield from self.switch_if_partitioned(endpoint)
+        ):
             raise TransportError("it has no quorum")
 
     def _fetch_status(self, endpoint: str, timeout: float) -> Plan[bool]:
         """Updates the site time and the list of nodes, and returns whether there is a leader.
 
-        It checks the site id, because behind a tunnel the advertised addresses may lead to another site.
+        It checks the site id, because behind a tunnel the advertised addresses may lead to another
+        site.
         """
         began = self.clock.monotonic()
         messages, date = yield Call(endpoint, _STATUS, b"", timeout)
@@ -237,7 +299,11 @@ class Nodes:
         if date is not None:
             self.clock.update(date, self.clock.monotonic() - began)
         members = [node.grpc for node in status.nodes if node.grpc]
-        retained = [known for known in self.order if known in members or known in self._configured or not status.leader]
+        retained = [
+            known
+            for known in self.order
+            if known in members or known in self._configured or not status.leader
+        ]
         self.order = tuple(dict.fromkeys((*retained, *members)))
         self.status, self._status_times[endpoint] = status, self.clock.monotonic()
         return bool(status.leader)
@@ -252,11 +318,15 @@ class Nodes:
 
 def _is_transient(refusal: Refusal) -> bool:
     """Returns whether another node, or the same node later, may respond differently."""
-    return refusal.code == _NOT_INITIALISED or (refusal.status in _TRANSIENT and refusal.code != _TOO_LARGE)
+    return refusal.code == _NOT_INITIALISED or (
+        refusal.status in _TRANSIENT and refusal.code != _TOO_LARGE
+    )
 
 
 def read_stream(method: str, timeout: float) -> Plan[list[Message]]:
-    """Reads the next messages of the plan's stream. Returns an empty list at the end of the stream."""
+    """Reads the next messages of the plan's stream. Returns an empty list at the end of the
+    stream.
+    """
     return _decode(method, (yield ReadStream(timeout)))
 
 

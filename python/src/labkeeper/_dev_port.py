@@ -1,6 +1,7 @@
 """Finds the node that `labkeeper dev` runs for the current directory or one of its parents.
 
-`dev` writes the node's port into a file, and locks that file for as long as it runs. The CLI applies the same rules.
+`dev` writes the node's port into a file, and locks that file for as long as it runs. The CLI
+applies the same rules.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Devices and tags as objects. Their methods call the client that returned them, with the tag's name as the first argument."""
+"""Devices and tags as objects. Their methods call the client that returned them, with the tag's
+name as the first argument.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,9 @@ T = TypeVar("T")
 
 
 class TagName(str):
-    """A tag's name, with a reference to a client. As a string, it is accepted wherever a name is."""
+    """A tag's name, with a reference to a client. As a string, it is accepted wherever a name
+    is.
+    """
 
     _lab: Any
     _parameters: tuple[str, ...]
@@ -63,11 +67,17 @@ class TagName(str):
         names = self._parameters
         if not names:
             if named or len(positional) > 1:
-                raise TypeError(f"{self} takes at most one value; for options such as key= or timeout=, use .run(...)")
+                raise TypeError(
+                    f"{self} takes at most one value; for options such as key= or timeout=, use "
+                    ".run(...)"
+                )
             return self._lab.run(str(self), *positional)
         arguments = dict(zip(names, positional, strict=False))
         if len(positional) > len(names) or named.keys() - (set(names) - arguments.keys()):
-            raise TypeError(f"{self} takes ({', '.join(names)}), each at most once; for options such as key= or timeout=, use .run(...)")
+            raise TypeError(
+                f"{self} takes ({', '.join(names)}), each at most once; for options such as key= "
+                "or timeout=, use .run(...)"
+            )
         return self._lab.run(str(self), arguments=arguments | named)
 
 
@@ -78,16 +88,22 @@ def _forward(plan: Callable[..., Any]) -> Any:
     return with_signature_of(plan, method, owner="Tag", bound_parameters=2)
 
 
-def _blocking(plan: Callable[Concatenate[Session, str, P], Plan[T]]) -> Callable[Concatenate[TagName, P], T]:
+def _blocking(
+    plan: Callable[Concatenate[Session, str, P], Plan[T]],
+) -> Callable[Concatenate[TagName, P], T]:
     return cast("Callable[Concatenate[TagName, P], T]", _forward(plan))
 
 
-def _awaitable(plan: Callable[Concatenate[Session, str, P], Plan[T]]) -> Callable[Concatenate[TagName, P], Coroutine[Any, Any, T]]:
+def _awaitable(
+    plan: Callable[Concatenate[Session, str, P], Plan[T]],
+) -> Callable[Concatenate[TagName, P], Coroutine[Any, Any, T]]:
     return cast("Callable[Concatenate[TagName, P], Coroutine[Any, Any, T]]", _forward(plan))
 
 
 class Tag(TagName):
-    """A tag of a `Device`. `tag.set(5)` is the same as `lab.set(tag, 5)`. Calling an action runs it and returns its result."""
+    """A tag of a `Device`. `tag.set(5)` is the same as `lab.set(tag, 5)`. Calling an action runs it
+    and returns its result.
+    """
 
     set = _blocking(_commands.set)
     run = _blocking(_commands.run)
@@ -143,7 +159,8 @@ class AsyncTag(TagName):
         return cast(Reading, await self._lab.read(str(self)))
 
     async def measure(self, *, timeout: Duration | None = None) -> Reading:
-        """Has the device read now, and returns that sample. It has the parameters of `labkeeper.Tag.measure`.
+        """Has the device read now, and returns that sample. It has the parameters of
+        `labkeeper.Tag.measure`.
 
         Examples:
             >>> psu = await lab["furnace/psu-1"]
@@ -157,7 +174,8 @@ class AsyncTag(TagName):
         async def __call__(self, /, *positional: Any, **named: Any) -> Any: ...
 
 
-# Only actions are callable, because pandas calls a callable key instead of looking it up, as in `frame[psu.voltage]`.
+# Only actions are callable, because pandas calls a callable key instead of looking it up, as in
+# `frame[psu.voltage]`.
 class _Action(Tag):
     def __call__(self, /, *positional: Any, **named: Any) -> Any:
         """Runs the action, and returns its result."""
@@ -178,15 +196,22 @@ TagType = TypeVar("TagType", bound=TagName)
 
 
 class DeviceOf(Generic[TagType]):
-    """The tags that a device had when it was looked up. The class has no public members, so that every tag name can be an attribute."""
+    """The tags that a device had when it was looked up. The class has no public members, so that
+    every tag name can be an attribute.
+    """
 
     _path: str
     _tags: Mapping[str, TagType]
 
     def __init__(self, path: str, tags: Mapping[str, TagType]) -> None:
-        # The tags are stored as real attributes, because IPython completes `device.tag.<Tab>` only if that needs no `__getattr__`.
+        # The tags are stored as real attributes, because IPython completes `device.tag.<Tab>` only
+        # if that needs no `__getattr__`.
         aliases = {name.replace("-", "_").replace(".", "_"): tag for name, tag in tags.items()}
-        vars(self).update(aliases | {name: tag for name, tag in tags.items() if name in aliases}, _path=path, _tags=tags)
+        vars(self).update(
+            aliases | {name: tag for name, tag in tags.items() if name in aliases},
+            _path=path,
+            _tags=tags,
+        )
 
     def __getattr__(self, name: str) -> TagType:
         if name.startswith("_"):
@@ -194,7 +219,9 @@ class DeviceOf(Generic[TagType]):
         raise AttributeError(self._describe_missing(name))
 
     def __setattr__(self, name: str, value: object) -> None:
-        raise AttributeError(f"an assignment does not write to {self._path}: call .{name}.set({value!r})")
+        raise AttributeError(
+            f"an assignment does not write to {self._path}: call .{name}.set({value!r})"
+        )
 
     def __getitem__(self, name: str) -> TagType:
         if name not in self._tags:
@@ -215,11 +242,16 @@ class DeviceOf(Generic[TagType]):
         return list(self._tags)
 
     def _describe_missing(self, name: str) -> str:
-        return f"{self._path} has no tag {name!r}. {did_you_mean(name, self._tags)}lab.get('{self._path}/*') lists its tags."
+        return (
+            f"{self._path} has no tag {name!r}. "
+            f"{did_you_mean(name, self._tags)}lab.get('{self._path}/*') lists its tags."
+        )
 
 
 class Device(DeviceOf[Tag]):
-    """A device, from `lab["segment/device"]`. Its tags are attributes and items. Iterating over it yields the tags."""
+    """A device, from `lab["segment/device"]`. Its tags are attributes and items. Iterating over it
+    yields the tags.
+    """
 
 
 class AsyncDevice(DeviceOf[AsyncTag]):
@@ -229,13 +261,24 @@ class AsyncDevice(DeviceOf[AsyncTag]):
 def find(session: Session, path: str, *, is_async: bool) -> Plan[Any]:
     """Returns the device "segment/device", or the tag "segment/device/tag"."""
     if not isinstance(path, str) or is_glob(path) or path.count("/") > 2:
-        raise TypeError(f"lab[{path!r}]: expected 'SEGMENT/DEVICE'; for lists and globs, use lab.get")
+        raise TypeError(
+            f"lab[{path!r}]: expected 'SEGMENT/DEVICE'; for lists and globs, use lab.get"
+        )
     segment, name, *tag_name = [*path.split("/"), ""] if "/" not in path else path.split("/")
-    readings = (yield from session.read_local("TagService/GetTags", selectors=[f"{segment}/{name}/*"])).tags if name else []
+    readings = (
+        (
+            yield from session.read_local("TagService/GetTags", selectors=[f"{segment}/{name}/*"])
+        ).tags
+        if name
+        else []
+    )
     if not readings:
         devices = {known for known in (yield from names(session)) if known.count("/") == 1}
         wanted = f"{segment}/{name}".rstrip("/")
-        remedy = f"{did_you_mean(wanted, sorted(devices))}Use segment/device; lab.get('**') lists all tags."
+        remedy = (
+            f"{did_you_mean(wanted, sorted(devices))}Use segment/device; lab.get('**') lists all "
+            "tags."
+        )
         raise Rejected(f"{wanted} is not a device of this site", UNKNOWN_TAG, remedy)
     actions = yield from _actions(session, name, readings)
     plain, action = (AsyncTag, _AsyncAction) if is_async else (Tag, _Action)
@@ -246,12 +289,18 @@ def find(session: Session, path: str, *, is_async: bool) -> Plan[Any]:
     if not tag_name:
         return (AsyncDevice if is_async else Device)(f"{segment}/{name}", tags)
     if tag_name[0] not in tags:
-        raise Rejected(f"{path} is not a tag of this site", UNKNOWN_TAG, f"lab['{segment}/{name}'] shows the device's tags.")
+        raise Rejected(
+            f"{path} is not a tag of this site",
+            UNKNOWN_TAG,
+            f"lab['{segment}/{name}'] shows the device's tags.",
+        )
     return tags[tag_name[0]]
 
 
 def _actions(session: Session, device: str, readings: list[Message]) -> Plan[set[str]]:
-    """Returns the names of a device's actions. Only the site configuration distinguishes them from setpoints."""
+    """Returns the names of a device's actions. Only the site configuration distinguishes them from
+    setpoints.
+    """
     if all(enum_name("Access", reading.access) == "read" for reading in readings):
         return set()
     configured = (yield from session.read_local("SiteService/GetSite")).site.devices[device].tags
@@ -259,6 +308,15 @@ def _actions(session: Session, device: str, readings: list[Message]) -> Plan[set
 
 
 def names(session: Session) -> Plan[list[str]]:
-    """Returns the names of all devices and tags. It tries one node only, so that completion does not block while the site is down."""
-    tags = [reading.tag for reading in (yield from session.nodes.call("TagService/GetTags", {"selectors": ["**"]}, session.until(0))).tags]
+    """Returns the names of all devices and tags. It tries one node only, so that completion does
+    not block while the site is down.
+    """
+    tags = [
+        reading.tag
+        for reading in (
+            yield from session.nodes.call(
+                "TagService/GetTags", {"selectors": ["**"]}, session.until(0)
+            )
+        ).tags
+    ]
     return [*dict.fromkeys(tag.rpartition("/")[0] for tag in tags), *tags]

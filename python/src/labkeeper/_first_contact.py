@@ -1,4 +1,6 @@
-"""Calls a node whose site is not trusted yet, for a login or a pairing. A secret is sent only after the site's CA has been checked."""
+"""Calls a node whose site is not trusted yet, for a login or a pairing. A secret is sent only after
+the site's CA has been checked.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +29,17 @@ class Contact(NamedTuple):
         return fingerprint(self.ca)
 
     def call(self, method: str, fields: dict[str, Any], token: str = "") -> _wire.Message:
-        """Makes one call, and never repeats it. It is sent only if the CA has signed the node's certificate."""
+        """Makes one call, and never repeats it. It is sent only if the CA has signed the node's
+        certificate.
+        """
         try:
             return _call(self.endpoint, tls_context(self.ca, self.endpoint), method, fields, token)
         except (OSError, TransportError) as error:
-            raise Unreachable(f"{self.endpoint}: {error}", "LAB4009", "Check the network, and this computer's clock.") from None
+            raise Unreachable(
+                f"{self.endpoint}: {error}",
+                "LAB4009",
+                "Check the network, and this computer's clock.",
+            ) from None
 
 
 def fingerprint(pem: str) -> bytes:
@@ -55,13 +63,26 @@ def find_node(endpoints: list[str]) -> Contact:
         except (OSError, TransportError) as error:
             failures.append(f"{endpoint}: {error}")
     if lacks_tls:
-        raise Rejected("; ".join(failures), "LAB8011", "Check the address, or run `labkeeper cluster secure` on a node first.")
-    raise Unreachable(f"no node responds ({'; '.join(failures)})", "LAB4009", "Check the addresses and the network.")
+        raise Rejected(
+            "; ".join(failures),
+            "LAB8011",
+            "Check the address, or run `labkeeper cluster secure` on a node first.",
+        )
+    raise Unreachable(
+        f"no node responds ({'; '.join(failures)})",
+        "LAB4009",
+        "Check the addresses and the network.",
+    )
 
 
-def _call(endpoint: str, tls: ssl.SSLContext, method: str, fields: dict[str, Any], token: str) -> _wire.Message:
+def _call(
+    endpoint: str, tls: ssl.SSLContext, method: str, fields: dict[str, Any], token: str
+) -> _wire.Message:
     codec = GrpcWebCodec(endpoint, token)
-    with socket.create_connection(address(endpoint), TIMEOUT_S) as plain, tls.wrap_socket(plain, server_hostname=NODE_NAME) as connection:
+    with (
+        socket.create_connection(address(endpoint), TIMEOUT_S) as plain,
+        tls.wrap_socket(plain, server_hostname=NODE_NAME) as connection,
+    ):
         connection.sendall(codec.request(method, _wire.encode(method, fields)))
         while not codec.is_complete:
             codec.receive(connection.recv(65536))

@@ -1,4 +1,6 @@
-"""Hints for names that the site does not have: a suggestion for a mistyped tag, and a warning for a glob that matches nothing."""
+"""Hints for names that the site does not have: a suggestion for a mistyped tag, and a warning for a
+glob that matches nothing.
+"""
 
 from __future__ import annotations
 
@@ -23,21 +25,33 @@ _SUGGESTION = "Did you mean "
 
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
-    """Returns a sentence with the most similar known name and a trailing space, or an empty string if no name is similar."""
+    """Returns a sentence with the most similar known name and a trailing space, or an empty string
+    if no name is similar.
+    """
     from difflib import SequenceMatcher
 
     def similarity(candidate: str) -> float:
-        # Equal parts are ignored. Otherwise all tags of a device would be similar because of their common prefix.
-        pairs = zip(reversed(name.lower().split("/")), reversed(candidate.lower().split("/")), strict=False)
-        return min((SequenceMatcher(None, *pair).ratio() for pair in pairs if pair[0] != pair[1]), default=1.0)
+        # Equal parts are ignored. Otherwise all tags of a device would be similar because of their
+        # common prefix.
+        pairs = zip(
+            reversed(name.lower().split("/")), reversed(candidate.lower().split("/")), strict=False
+        )
+        return min(
+            (SequenceMatcher(None, *pair).ratio() for pair in pairs if pair[0] != pair[1]),
+            default=1.0,
+        )
 
-    best = max((candidate for candidate in known if candidate != name), key=similarity, default=None)
+    best = max(
+        (candidate for candidate in known if candidate != name), key=similarity, default=None
+    )
     # This is the default cutoff of `difflib.get_close_matches`.
     return f"{_SUGGESTION}{best!r}? " if best is not None and similarity(best) >= 0.6 else ""
 
 
 def with_suggestion(session: Session, plan: Plan[T]) -> Plan[T]:
-    """Runs a plan. If it fails because of an unknown tag, the name of a similar tag is added to the error's remedy."""
+    """Runs a plan. If it fails because of an unknown tag, the name of a similar tag is added to the
+    error's remedy.
+    """
     try:
         result = yield from plan
     except Rejected as error:
@@ -51,32 +65,56 @@ def with_suggestion(session: Session, plan: Plan[T]) -> Plan[T]:
 def _suggest(session: Session, error: LabError) -> Plan[None]:
     if error.code != UNKNOWN_TAG or error.remedy.startswith(_SUGGESTION):
         return
-    # Nodes report the name only in the message. A name without a slash is in quotes, or is the first word.
-    found = re.search(r'[\w.-]+(?:/[\w.-]+)+|(?<=")[\w.-]+(?=")|^[\w.-]+(?= is not a tag)', error.message, re.ASCII)
+    # Nodes report the name only in the message. A name without a slash is in quotes, or is the
+    # first word.
+    found = re.search(
+        r'[\w.-]+(?:/[\w.-]+)+|(?<=")[\w.-]+(?=")|^[\w.-]+(?= is not a tag)',
+        error.message,
+        re.ASCII,
+    )
     if not found:
         return
     *device, tag = found[0].split("/")
-    # These globs cover a mistake in any one part of the name, without fetching all tags of a large site.
+    # These globs cover a mistake in any one part of the name, without fetching all tags of a large
+    # site.
     globs = [f"*/*/{tag}", *(["/".join(["*", *device][-2:]) + "/*"] if device else [])]
     with suppress(LabError):
-        response = yield from session.nodes.call("TagService/GetTags", {"selectors": globs}, session.until(0))
-        error.remedy = did_you_mean(found[0], [reading.tag for reading in response.tags]) + error.remedy
+        response = yield from session.nodes.call(
+            "TagService/GetTags", {"selectors": globs}, session.until(0)
+        )
+        error.remedy = (
+            did_you_mean(found[0], [reading.tag for reading in response.tags]) + error.remedy
+        )
 
 
 def warn_of_unmatched_globs(selectors: Sequence[str], found: Collection[str]) -> None:
-    """Issues a `NoMatchWarning` for each glob that matches none of the tags that the node has returned for all selectors."""
+    """Issues a `NoMatchWarning` for each glob that matches none of the tags that the node has
+    returned for all selectors.
+    """
     for glob in selectors:
-        if ("*" in glob or "?" in glob) and not (found if len(selectors) == 1 else any(matches(glob, tag) for tag in found)):
-            warnings.warn(f"no tag matches {glob!r}; lab.get('**') lists all tags", NoMatchWarning, stacklevel=_caller_level())
+        if ("*" in glob or "?" in glob) and not (
+            found if len(selectors) == 1 else any(matches(glob, tag) for tag in found)
+        ):
+            warnings.warn(
+                f"no tag matches {glob!r}; lab.get('**') lists all tags",
+                NoMatchWarning,
+                stacklevel=_caller_level(),
+            )
 
 
 def warn_of_unknown_tags(session: Session, tags: Iterable[str]) -> Plan[None]:
     """Issues a `NoMatchWarning` for each tag that the site does not have."""
     devices = (yield from session.read_local("SiteService/GetSite")).site.devices
-    known = {f"{device.segment}/{name}/{tag}" for name, device in devices.items() for tag in device.tags}
+    known = {
+        f"{device.segment}/{name}/{tag}" for name, device in devices.items() for tag in device.tags
+    }
     for tag in tags:
         if tag not in known:
-            warnings.warn(f"the site has no tag {tag!r}; lab.get('**') lists all tags", NoMatchWarning, stacklevel=_caller_level())
+            warnings.warn(
+                f"the site has no tag {tag!r}; lab.get('**') lists all tags",
+                NoMatchWarning,
+                stacklevel=_caller_level(),
+            )
 
 
 def warn_of_preset(messages: Iterable[str]) -> None:
@@ -86,7 +124,9 @@ def warn_of_preset(messages: Iterable[str]) -> None:
 
 
 def matches(glob: str, tag: str) -> bool:
-    """Matches as a node does: "**" is any number of parts, and a glob with fewer than three parts selects everything below it."""
+    """Matches as a node does: "**" is any number of parts, and a glob with fewer than three parts
+    selects everything below it.
+    """
     (pattern, _, wanted), (name, _, suffix) = glob.partition("@"), tag.partition("@")
     parts = pattern.split("/")
     return wanted == suffix and _parts_match(parts + ["**"] * (len(parts) < 3), name.split("/"))
@@ -101,7 +141,9 @@ def _parts_match(parts: list[str], names: list[str]) -> bool:
 
 
 def _caller_level() -> int:
-    """Returns the `stacklevel` of the first frame outside this package, so that a warning shows the user's line."""
+    """Returns the `stacklevel` of the first frame outside this package, so that a warning shows the
+    user's line.
+    """
     level = 1
     frame: FrameType | None = sys._getframe(1)
     while frame and frame.f_globals.get("__name__", "").startswith("labkeeper."):

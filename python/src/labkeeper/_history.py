@@ -1,4 +1,6 @@
-"""Plans for history queries. An interrupted response is discarded and requested from another node, so no sample is lost or duplicated."""
+"""Plans for history queries. An interrupted response is discarded and requested from another node,
+so no sample is lost or duplicated.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# The read timeout of each successive attempt. A frozen node is abandoned quickly, and a query for a year of samples still gets enough time.
+# The read timeout of each successive attempt. A frozen node is abandoned quickly, and a query for a
+# year of samples still gets enough time.
 READ_TIMEOUTS_S = (5.0, 20.0, 80.0, 80.0)
 _QUERY, _EXPORT = "HistoryService/QueryHistory", "HistoryService/ExportHistory"
 
@@ -39,10 +42,12 @@ def history(
     """Returns the recorded history of tags.
 
     Args:
-        tags: A tag, a glob, or a list of them. The suffix "@setpoint" on a name selects the commanded values.
+        tags: A tag, a glob, or a list of them. The suffix "@setpoint" on a name selects the
+            commanded values.
         start: The start of the period.
         end: The end of the period.
-        points: The most rows per tag, each with the mean, minimum and maximum of an interval. 0 returns every sample.
+        points: The most rows per tag, each with the mean, minimum and maximum of an interval. 0
+            returns every sample.
         progress: Is called with the number of rows so far.
 
     Examples:
@@ -51,12 +56,16 @@ def history(
         ('cryo/chiller-1/flow', 'cryo/chiller-2/flow')
     """
     if points < 0:
-        raise ValueError(f"points={points}: pass the maximum number of rows per tag, or 0 for every sample")
+        raise ValueError(
+            f"points={points}: pass the maximum number of rows per tag, or 0 for every sample"
+        )
 
     def gather(read_timeout: float) -> Plan[History]:
         tag_histories, rows = [], 0
         while messages := (yield from read_stream(_QUERY, read_timeout)):
-            for tag_history in (tag_history for message in messages for tag_history in message.tags):
+            for tag_history in (
+                tag_history for message in messages for tag_history in message.tags
+            ):
                 tag_histories.append(tag_history)
                 rows += len(tag_history.quality)
             if progress:
@@ -81,7 +90,8 @@ def export(
     overwrite: bool = False,
     progress: Callable[[int], object] | None = None,
 ) -> Plan[list[Path]]:
-    """Downloads the recorded history as Parquet files, at least one per segment and day. The files appear when all are complete.
+    """Downloads the recorded history as Parquet files, at least one per segment and day. The files
+    appear when all are complete.
 
     Args:
         tags: A tag, a glob, or a list of them.
@@ -110,7 +120,10 @@ def export(
                         warnings.warn(chunk.warning, stacklevel=1)
                     name = Path(chunk.file).name  # Prevents path traversal.
                     if not overwrite and (target / name).exists():
-                        raise FileExistsError(f"{target / name} already exists: choose another folder, or pass overwrite=True")
+                        raise FileExistsError(
+                            f"{target / name} already exists: choose another folder, or pass "
+                            "overwrite=True"
+                        )
                     with Path(parts, name).open("ab") as file:
                         size += file.write(chunk.data)
                 if progress:
@@ -125,13 +138,20 @@ def _build_query(session: Session, tags: Tags, start: When, end: When) -> Plan[d
     first, last = unix_ms(start, now), unix_ms(end, now)
     if first >= last:
         raise ValueError(f"the start, {from_ms(first)}, is not before the end, {from_ms(last)}")
-    return {"selectors": selectors(tags), "from_unix_ms": first, "to_unix_ms": 0 if end == "now" else last}
+    return {
+        "selectors": selectors(tags),
+        "from_unix_ms": first,
+        "to_unix_ms": 0 if end == "now" else last,
+    }
 
 
-def _collect(session: Session, method: str, fields: dict[str, Any], gather: Callable[[float], Plan[T]]) -> Plan[T]:
+def _collect(
+    session: Session, method: str, fields: dict[str, Any], gather: Callable[[float], Plan[T]]
+) -> Plan[T]:
     """Collects a complete streamed response.
 
-    The lab's timeout only limits the search for a node. A response may take longer, and is still retried if it is interrupted after that.
+    The lab's timeout only limits the search for a node. A response may take longer, and is still
+    retried if it is interrupted after that.
     """
     request, interruptions = _wire.encode(method, fields), 0
 
@@ -139,7 +159,9 @@ def _collect(session: Session, method: str, fields: dict[str, Any], gather: Call
         nonlocal interruptions
         yield OpenStream(endpoint, method, request, timeout)
         try:
-            return (yield from gather(READ_TIMEOUTS_S[min(interruptions, len(READ_TIMEOUTS_S) - 1)]))
+            return (
+                yield from gather(READ_TIMEOUTS_S[min(interruptions, len(READ_TIMEOUTS_S) - 1)])
+            )
         except (TransportError, Refusal):
             interruptions += 1
             raise

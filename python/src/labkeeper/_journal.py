@@ -1,4 +1,6 @@
-"""Reads and writes the journal of one run of a program, which the site stores in its replicated state (`RunService`)."""
+"""Reads and writes the journal of one run of a program, which the site stores in its replicated
+state (`RunService`).
+"""
 
 from __future__ import annotations
 
@@ -32,28 +34,41 @@ POLL_EVERY_S = 0.1
 # The site's limits for the texts of a journal, in bytes.
 NAME_BYTES_MAX, MESSAGE_BYTES_MAX, RESULT_BYTES_MAX = 500, 2_000, 16 << 10
 STALE_WRITER = "LAB3070"
-# A node of version 0.2 does not know the service, and a site below feature level 3 rejects a journal.
+# A node of version 0.2 does not know the service, and a site below feature level 3 rejects a
+# journal.
 _UNKNOWN_CALL, _LEVEL_NEEDED = "LAB5001", "LAB4015"
 # A wait of more than 100 years has no meaningful deadline, and must still fit into 64 bits.
 _WAIT_MS_MAX = 100 * 365 * 86_400_000
-# Two readings of the site time that differ by more than this have a correction between them. The site ignores smaller clock steps.
+# Two readings of the site time that differ by more than this have a correction between them. The
+# site ignores smaller clock steps.
 _TIME_STEP_MIN_S = 2.0
 
 
 class ProgramLab(Lab):
-    """A program's client. It also provides the program's clock, so that the bench can replace both."""
+    """A program's client. It also provides the program's clock, so that the bench can replace
+    both.
+    """
 
     has_rows_without_record = False
     """Whether rows can be stored although the run has no record, as on the bench."""
     on_request: Callable[[Call], Call | bytes | None] | None = None
-    """Called before each request. Except for a stream, it may return another request to send, or the response."""
+    """Called before each request. Except for a stream, it may return another request to send, or
+    the response.
+    """
     on_outcome: Callable[[Outcome], None] | None = None
     """Called with each outcome that a method returns or raises."""
 
     def _set_each_and_measure(
-        self, setpoints: Mapping[Any, Any], tags: Iterable[str], *, reason: str = "", timeout: Duration | None = None
+        self,
+        setpoints: Mapping[Any, Any],
+        tags: Iterable[str],
+        *,
+        reason: str = "",
+        timeout: Duration | None = None,
     ) -> Any:
-        """Sets one tag after another, and measures. A run must check each write against its journal, and follow its outcome."""
+        """Sets one tag after another, and measures. A run must check each write against its
+        journal, and follow its outcome.
+        """
         has_written = False
         try:
             for tag, value in setpoints.items():
@@ -78,10 +93,16 @@ class ProgramLab(Lab):
         self._pause(seconds_max)
 
     def _hold_timer(self, lasting_s: float, tag: str) -> HoldTimer:
-        return HoldTimer(lasting_s, lasting_s and retry(lambda: self._execute(read_with_poll(self._session, tag)))[1])
+        return HoldTimer(
+            lasting_s,
+            lasting_s and retry(lambda: self._execute(read_with_poll(self._session, tag)))[1],
+        )
 
     def _read_grants(self, paths: list[str]) -> list[Grant]:
-        return grants_of(retry(lambda: self._execute(self._session.call("ClusterService/GetClusterStatus"))), paths)
+        return grants_of(
+            retry(lambda: self._execute(self._session.call("ClusterService/GetClusterStatus"))),
+            paths,
+        )
 
     def _execute(self, plan: Plan[T]) -> T:
         outcome: object = None
@@ -100,7 +121,11 @@ class ProgramLab(Lab):
 
     def _request(self, step: Call) -> tuple[list[bytes], float | None]:
         replacement = self.on_request(step) if self.on_request else None
-        return ([replacement], None) if isinstance(replacement, bytes) else self._exchange(replacement or step)
+        return (
+            ([replacement], None)
+            if isinstance(replacement, bytes)
+            else self._exchange(replacement or step)
+        )
 
     def _connection(self, step: Call) -> _Connection:
         if self.on_request and isinstance(step, OpenStream):
@@ -112,10 +137,14 @@ class ProgramLab(Lab):
 
 
 def exit_process(reason: str) -> NoReturn:
-    """Ends the process, but not the run, which the next process resumes. An exception would execute the run's cleanup on its way."""
+    """Ends the process, but not the run, which the next process resumes. An exception would execute
+    the run's cleanup on its way.
+    """
     error = RuntimeError(reason)
     # The runtime's hook reports the error to the node, and does not return.
-    threading.excepthook(threading.ExceptHookArgs((RuntimeError, error, None, threading.current_thread())))
+    threading.excepthook(
+        threading.ExceptHookArgs((RuntimeError, error, None, threading.current_thread()))
+    )
     raise error
 
 
@@ -138,12 +167,17 @@ def shorten(name: str) -> str:
     """Shortens a name that does not fit into the journal, and keeps it unique."""
     if truncate(name, NAME_BYTES_MAX) == name:
         return name
-    return f"{truncate(name, NAME_BYTES_MAX - 17)} {hashlib.sha256(ascii(name).encode()).hexdigest()[:16]}"
+    return (
+        f"{truncate(name, NAME_BYTES_MAX - 17)} "
+        f"{hashlib.sha256(ascii(name).encode()).hexdigest()[:16]}"
+    )
 
 
 @dataclass(eq=False)
 class Step:
-    """One step of a run, as in `RunStep`. `started` and `deadline` are times of this process's monotonic clock."""
+    """One step of a run, as in `RunStep`. `started` and `deadline` are times of this process's
+    monotonic clock.
+    """
 
     kind: str
     name: str
@@ -162,9 +196,15 @@ class Step:
 
 
 def read_last_run(lab: ProgramLab, device: str) -> Message:
-    """Returns the `GetRunResponse` with the last step of a program's journal. It is empty at a node that has no journals."""
+    """Returns the `GetRunResponse` with the last step of a program's journal. It is empty at a node
+    that has no journals.
+    """
     try:
-        return retry(lambda: lab._execute(lab._session.call("RunService/GetRun", device=device, limit=1, linearizable=True)))
+        return retry(
+            lambda: lab._execute(
+                lab._session.call("RunService/GetRun", device=device, limit=1, linearizable=True)
+            )
+        )
     except Rejected as error:
         if error.code != _UNKNOWN_CALL:
             raise
@@ -178,8 +218,12 @@ def tail(text: str, bytes_max: int) -> str:
 class Journal:
     """The journal of one run. If the site cannot store one, it is empty and ignores all writes."""
 
-    def __init__(self, lab: ProgramLab, device: str, run: str, code: str, *, is_resumed: bool) -> None:
-        """Makes this process the journal's only writer, and reads the steps of earlier processes."""
+    def __init__(
+        self, lab: ProgramLab, device: str, run: str, code: str, *, is_resumed: bool
+    ) -> None:
+        """Makes this process the journal's only writer, and reads the steps of earlier
+        processes.
+        """
         self._lab, self._lock = lab, threading.RLock()
         self._deferred: dict[int, Step] = {}
         self.before_write: Callable[[Step], None] = lambda _: None
@@ -200,7 +244,12 @@ class Journal:
             stored = self._read(device=device, limit=1, linearizable=True).run
             if is_resumed and stored.id != run:
                 return  # The run started before the site had journals.
-            self._identity = {"device": device, "run": run, "attempt": stored.attempt + 1, "writer": os.urandom(8).hex()}
+            self._identity = {
+                "device": device,
+                "run": run,
+                "attempt": stored.attempt + 1,
+                "writer": os.urandom(8).hex(),
+            }
             offset = self._clock_offset(self._append(code=code))
         except Rejected as error:
             if error.code not in (_UNKNOWN_CALL, _LEVEL_NEEDED):
@@ -211,7 +260,8 @@ class Journal:
         self.record = opened.record if opened.HasField("record") else None
         while stored.id == run:
             self._load(device, offset)
-            # A correction of the site time moves the deadlines, so they must be read between two equal offsets.
+            # A correction of the site time moves the deadlines, so they must be read between two
+            # equal offsets.
             before, offset = offset, self._clock_offset(self._append())
             if abs(offset - before) < _TIME_STEP_MIN_S:
                 break
@@ -229,7 +279,9 @@ class Journal:
         return self.is_stored and not self.is_full
 
     def write(self, step: Step, *, defer: bool = False) -> None:
-        """Stores a new or changed step. With `defer`, it is stored only with the next write without it, so a crash may lose it."""
+        """Stores a new or changed step. With `defer`, it is stored only with the next write without
+        it, so a crash may lose it.
+        """
         if not defer:
             self.before_write(step)
         with self._lock:
@@ -248,7 +300,9 @@ class Journal:
             self.write(self.holds)
 
     def wait_while_suspended(self, on_poll: Callable[[], object]) -> bool:
-        """Waits while the site suspends the run after an outage. Returns whether the last write had found it suspended."""
+        """Waits while the site suspends the run after an outage. Returns whether the last write had
+        found it suspended.
+        """
         if not self.is_suspended:
             return False
         while self._read(device=self._identity["device"], limit=1).suspended:
@@ -264,7 +318,10 @@ class Journal:
         page = self._read(device=self._identity["device"], limit=1, **{"from": step.number})
         self.is_suspended = page.suspended
         for stored in page.run.steps:
-            if stored.repeats == step.repeats and (extension := (stored.wait_ms - round(step.wait * 1e3)) / 1e3) > 0:
+            if (
+                stored.repeats == step.repeats
+                and (extension := (stored.wait_ms - round(step.wait * 1e3)) / 1e3) > 0
+            ):
                 step.wait, step.deadline = step.wait + extension, step.deadline + extension
 
     def count(self) -> int:
@@ -280,15 +337,28 @@ class Journal:
         with self._lock:
             if self.is_stored:
                 self._flush()
-                self._append_or_exit(end={"state": state, "message": truncate(message, MESSAGE_BYTES_MAX), "traceback": traceback})
+                self._append_or_exit(
+                    end={
+                        "state": state,
+                        "message": truncate(message, MESSAGE_BYTES_MAX),
+                        "traceback": traceback,
+                    }
+                )
                 self.ending = state, message
 
     def _flush(self) -> None:
         steps, self._deferred = self._deferred, {}
         for step in steps.values():
-            fields = {name: getattr(step, name) for name in ("number", "kind", "name", "state", "result", "repeats")}
+            fields = {
+                name: getattr(step, name)
+                for name in ("number", "kind", "name", "state", "result", "repeats")
+            }
             wait_ms = None if step.wait is None else min(round(step.wait * 1e3), _WAIT_MS_MAX)
-            replay = json.dumps(step.replay.copy(), separators=(",", ":"), ensure_ascii=False).encode(errors="replace").decode()
+            replay = (
+                json.dumps(step.replay.copy(), separators=(",", ":"), ensure_ascii=False)
+                .encode(errors="replace")
+                .decode()
+            )
             self._append_or_exit(step=fields | {"replay": replay, "wait_ms": wait_ms})
 
     def _append_or_exit(self, **fields: Any) -> None:
@@ -300,7 +370,11 @@ class Journal:
     def _append(self, **fields: Any) -> Message:
         session = self._lab._session
         fields |= self._identity | {"actor": session.actor}
-        response = retry(lambda: self._lab._execute(session.nodes.call("RunService/AppendRun", fields, session.until(), is_write=True)))
+        response = retry(
+            lambda: self._lab._execute(
+                session.nodes.call("RunService/AppendRun", fields, session.until(), is_write=True)
+            )
+        )
         self.is_full, self.written_at = response.full, self._lab._monotonic()
         self.is_suspended = response.suspended
         return response
@@ -318,12 +392,24 @@ class Journal:
         while True:
             page = self._read(device=device, linearizable=True, **{"from": len(self.steps)})
             for stored in page.run.steps:
-                step = Step(stored.kind, stored.name, stored.state, stored.result, json.loads(stored.replay or "{}"), stored.repeats)
+                step = Step(
+                    stored.kind,
+                    stored.name,
+                    stored.state,
+                    stored.result,
+                    json.loads(stored.replay or "{}"),
+                    stored.repeats,
+                )
                 step.number, step.started = stored.number, stored.started_unix_ns / 1e9 + offset
                 if stored.HasField("deadline_unix_ns"):
-                    step.wait, step.deadline = stored.wait_ms / 1e3, stored.deadline_unix_ns / 1e9 + offset
+                    step.wait, step.deadline = (
+                        stored.wait_ms / 1e3,
+                        stored.deadline_unix_ns / 1e9 + offset,
+                    )
                 self.steps.append(step)
             if len(self.steps) >= page.step_count:
                 break
         self.code, self.is_full = page.run.code, page.run.full
-        self.ending = (page.run.end.state, page.run.end.message) if page.run.HasField("end") else None
+        self.ending = (
+            (page.run.end.state, page.run.end.message) if page.run.HasField("end") else None
+        )

@@ -1,4 +1,6 @@
-"""Encodes the arguments and the results of actions as JSON. It does no I/O, and does not import NumPy."""
+"""Encodes the arguments and the results of actions as JSON. It does no I/O, and does not import
+NumPy.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,9 @@ _DEPTH_MAX = 32
 
 
 def encode(value: object, subject: str, *, nan_as_null: bool = False) -> str:
-    """Returns compact JSON. Raises `TypeError` for a value that JSON cannot hold, and `ValueError` for one that is too large."""
+    """Returns compact JSON. Raises `TypeError` for a value that JSON cannot hold, and `ValueError`
+    for one that is too large.
+    """
 
     def plain(item: object, depth: int) -> object:
         if depth > _DEPTH_MAX:
@@ -29,7 +33,10 @@ def encode(value: object, subject: str, *, nan_as_null: bool = False) -> str:
         if item is None or isinstance(item, int | float | str):
             return item
         if hasattr(item, "m_as"):
-            raise TypeError(f"{subject} must not contain the quantity {item}; convert it to a number with m_as()")
+            raise TypeError(
+                f"{subject} must not contain the quantity {item}; convert it to a number with "
+                "m_as()"
+            )
         if dataclasses.is_dataclass(item) and not isinstance(item, type):
             item = {field.name: getattr(item, field.name) for field in dataclasses.fields(item)}
         if isinstance(item, Mapping) and all(isinstance(key, str) for key in item):
@@ -38,7 +45,10 @@ def encode(value: object, subject: str, *, nan_as_null: bool = False) -> str:
             return [plain(inner, depth + 1) for inner in item]
         if hasattr(item, "dtype") and hasattr(item, "tolist"):
             if getattr(item, "size", 1) > JSON_BYTES_MAX:
-                raise ValueError(f"{subject} must fit into {JSON_BYTES_MAX} bytes of JSON; use an array tag for a large array")
+                raise ValueError(
+                    f"{subject} must fit into {JSON_BYTES_MAX} bytes of JSON; use an array tag for "
+                    "a large array"
+                )
             return plain(item.tolist(), depth + 1)
         allowed = "numbers, strings, lists, dataclasses, and dicts with string keys"
         raise TypeError(f"{subject} must not contain a {type(item).__name__}; use {allowed}")

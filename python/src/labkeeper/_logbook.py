@@ -1,4 +1,6 @@
-"""The plans for the logbook, and their result types. A plan is a generator that yields I/O steps (see `_core`)."""
+"""The plans for the logbook, and their result types. A plan is a generator that yields I/O steps
+(see `_core`).
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -34,7 +36,9 @@ class Note:
 
     number: int
     kind: str
-    """note; command for the reason of a command; alarm for a comment on an alarm. The last two have the number of their audit entry."""
+    """note; command for the reason of a command; alarm for a comment on an alarm. The last two have
+    the number of their audit entry.
+    """
     time: datetime
     """The time of the event, or the start of its span."""
     author: str
@@ -73,7 +77,8 @@ def note(
         until: The end of the event, which makes it a span.
         pin: Shows the note on its devices and in their setpoint reviews.
         trend: A URL of the trends page.
-        key: An idempotency key. A repeated call with the same key and arguments adds no second note. Its times must then be absolute.
+        key: An idempotency key. A repeated call with the same key and arguments adds no second
+            note. Its times must then be absolute.
 
     Examples:
         >>> lab.note("refilled the reservoir", about="cryo/chiller-1", at="-20min").text
@@ -81,7 +86,9 @@ def note(
     """
     times = yield from _times(session, at_unix_ms=at, end_unix_ms=until)
     content = {"text": text, "about": _names(about), "trend": _query(trend), **times}
-    response = yield from session.mutate("LogbookService/AddNote", id=make_id(key), content=content, pinned=pin)
+    response = yield from session.mutate(
+        "LogbookService/AddNote", id=make_id(key), content=content, pinned=pin
+    )
     return _note(response.note)
 
 
@@ -99,7 +106,8 @@ def edit_note(
     """Changes the given parts of a note, and keeps its earlier versions.
 
     Args:
-        note: The note or its number. If another user has edited a `Note` since it was read, the call raises `Rejected`.
+        note: The note or its number. If another user has edited a `Note` since it was read, the
+            call raises `Rejected`.
         text: The new text.
         about: The new tags and devices.
         at: The new time of the event.
@@ -118,17 +126,33 @@ def edit_note(
     if number < 1:
         raise ValueError(f"{number} is not the number of a note: they start at 1")
     fields: dict[str, Any] = {"number": number, "pinned": pin}
-    changes: dict[str, Any] = {"text": text, "about": None if about is None else _names(about), "trend": trend and _query(trend)}
+    changes: dict[str, Any] = {
+        "text": text,
+        "about": None if about is None else _names(about),
+        "trend": trend and _query(trend),
+    }
     changes = {name: value for name, value in changes.items() if value is not None}
     changes |= yield from _times(session, at_unix_ms=at, end_unix_ms=until)
     if changes:
         if not isinstance(note, Note):
             found = yield from session.read_local("LogbookService/ListLogbook", number=number)
             if not found.entries:
-                raise Rejected(f"the logbook has no note {number}", "LAB3130", "List the notes with `lab.notes()`.")
+                raise Rejected(
+                    f"the logbook has no note {number}",
+                    "LAB3130",
+                    "List the notes with `lab.notes()`.",
+                )
             note = _note(found.entries[0])
-        stored = {"text": note.text, "about": note.about, "trend": note.trend, "end_unix_ms": note.end and unix_ms(note.end, 0)}
-        fields |= {"content": stored | {"at_unix_ms": unix_ms(note.time, 0)} | changes, "expected_revision": len(note.earlier) + 1}
+        stored = {
+            "text": note.text,
+            "about": note.about,
+            "trend": note.trend,
+            "end_unix_ms": note.end and unix_ms(note.end, 0),
+        }
+        fields |= {
+            "content": stored | {"at_unix_ms": unix_ms(note.time, 0)} | changes,
+            "expected_revision": len(note.earlier) + 1,
+        }
     return _note((yield from session.mutate("LogbookService/EditNote", **fields)).note)
 
 
@@ -150,7 +174,8 @@ def notes(
         start: The start of the period.
         end: The end of the period.
         pinned: Returns only pinned notes.
-        all: Also returns the reasons of commands and the comments on alarms that the audit log still holds.
+        all: Also returns the reasons of commands and the comments on alarms that the audit log
+            still holds.
 
     Examples:
         >>> note = lab.note("new argon bottle", about="vacuum/gas-1")
@@ -158,11 +183,20 @@ def notes(
         ['new argon bottle']
     """
     times = yield from _times(session, from_unix_ms=start, to_unix_ms=end)
-    request = {"about": _names(about), "search": search, "pinned": pinned, "kinds": [] if all else ["note"], "limit": _PAGE_SIZE, **times}
+    request = {
+        "about": _names(about),
+        "search": search,
+        "pinned": pinned,
+        "kinds": [] if all else ["note"],
+        "limit": _PAGE_SIZE,
+        **times,
+    }
     found: list[Note] = []
     token = ""
     while True:
-        page = yield from session.read_local("LogbookService/ListLogbook", page_token=token, **request)
+        page = yield from session.read_local(
+            "LogbookService/ListLogbook", page_token=token, **request
+        )
         found += map(_note, page.entries)
         if not (token := page.next_page_token):
             return found[::-1]
@@ -186,11 +220,28 @@ def _query(url: str) -> str:
 def _version(content: Message, author: str, written_unix_ms: int) -> NoteVersion:
     end = from_ms(content.end_unix_ms) if content.HasField("end_unix_ms") else None
     return NoteVersion(
-        content.text, from_ms(content.at_unix_ms), end, tuple(content.about), content.trend, author, from_ms(written_unix_ms)
+        content.text,
+        from_ms(content.at_unix_ms),
+        end,
+        tuple(content.about),
+        content.trend,
+        author,
+        from_ms(written_unix_ms),
     )
 
 
 def _note(entry: Message) -> Note:
     current = _version(entry.content, entry.written_by, entry.written_unix_ms)
-    earlier = tuple(_version(version.content, version.author, version.written_unix_ms) for version in entry.earlier)
-    return Note(entry.number, entry.kind, author=entry.author, pinned=entry.pinned, detail=entry.detail, earlier=earlier, **vars(current))
+    earlier = tuple(
+        _version(version.content, version.author, version.written_unix_ms)
+        for version in entry.earlier
+    )
+    return Note(
+        entry.number,
+        entry.kind,
+        author=entry.author,
+        pinned=entry.pinned,
+        detail=entry.detail,
+        earlier=earlier,
+        **vars(current),
+    )

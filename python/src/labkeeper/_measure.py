@@ -20,14 +20,17 @@ _OWNER_UNREACHABLE = "LAB4009"
 
 
 def measure(session: Session, tags: _tags.Tags, *, timeout: Duration | None = None) -> Plan[Any]:
-    """Has the devices read now. Returns a `Reading` for one tag, or `Readings` for a list or a glob.
+    """Has the devices read now. Returns a `Reading` for one tag, or `Readings` for a list or a
+    glob.
 
-    Every value is from a read that began after this call, except that a tag which its device pushes has the last pushed value. If a device
-    fails, its readings have a bad quality and no value. The value of an array tag is a NumPy array.
+    Every value is from a read that began after this call, except that a tag which its device pushes
+    has the last pushed value. If a device fails, its readings have a bad quality and no value. The
+    value of an array tag is a NumPy array.
 
     Args:
         tags: A tag, a glob, or a list of them.
-        timeout: The longest wait through a takeover, after which it raises `Unreachable`. The default is the lab's timeout.
+        timeout: The longest wait through a takeover, after which it raises `Unreachable`. The
+            default is the lab's timeout.
 
     Examples:
         >>> outcome = lab.set("furnace/psu-1/voltage_setpoint", 3, wait="verified")
@@ -37,18 +40,32 @@ def measure(session: Session, tags: _tags.Tags, *, timeout: Duration | None = No
     return (yield from complete(session, tags, session.until(timeout), []))
 
 
-def complete(session: Session, tags: _tags.Tags, until: float, responses: list[Message]) -> Plan[Any]:
-    """Returns the result of `measure`. It measures only if the caller has no `responses`, or a takeover has lost one of their arrays."""
+def complete(
+    session: Session, tags: _tags.Tags, until: float, responses: list[Message]
+) -> Plan[Any]:
+    """Returns the result of `measure`. It measures only if the caller has no `responses`, or a
+    takeover has lost one of their arrays.
+    """
     globs = _tags.selectors(tags)
     while True:
         if not responses:
             for first in range(0, len(globs), _tags.SELECTORS_MAX):
-                responses.append((yield from _request(session, globs[first : first + _tags.SELECTORS_MAX], until)))
+                responses.append(
+                    (
+                        yield from _request(
+                            session, globs[first : first + _tags.SELECTORS_MAX], until
+                        )
+                    )
+                )
         found = {reading.tag: reading for response in responses for reading in response.tags}
         if (arrays := (yield from _arrays.fetch_measured(session, found, until))) is not None:
             break
         if session.nodes.clock.monotonic() > until:
-            raise Unreachable("a measured array was lost in a takeover", _OWNER_UNREACHABLE, "Run `labkeeper cluster status --why`.")
+            raise Unreachable(
+                "a measured array was lost in a takeover",
+                _OWNER_UNREACHABLE,
+                "Run `labkeeper cluster status --why`.",
+            )
         responses = []
         yield Sleep(BACKOFF_S)
     readings = _tags.to_readings(globs, found)
@@ -66,19 +83,33 @@ def _request(session: Session, globs: list[str], until: float) -> Plan[Message]:
         request = _wire.encode(_MEASURE, {"selectors": globs, "wait_ms_max": round(wait_s * 1e3)})
         yield OpenStream(endpoint, _MEASURE, request, attempt_timeout)
         try:
-            return (yield from await_response(session, _MEASURE, endpoint, attempt_timeout, session.until(wait_s)))
+            return (
+                yield from await_response(
+                    session, _MEASURE, endpoint, attempt_timeout, session.until(wait_s)
+                )
+            )
         except Refusal as refusal:
             if refusal.status == _UNIMPLEMENTED:
-                raise Rejected(f"the node at {endpoint} is too old to measure", "LAB4016", "Install 0.3 or later on every node.") from None
+                raise Rejected(
+                    f"the node at {endpoint} is too old to measure",
+                    "LAB4016",
+                    "Install 0.3 or later on every node.",
+                ) from None
             if refusal.code == _OWNER_UNREACHABLE and time_left <= WAIT_MAX_S:
-                raise Unreachable(refusal.message, refusal.code, "Run `labkeeper cluster status --why`.") from None
+                raise Unreachable(
+                    refusal.message, refusal.code, "Run `labkeeper cluster status --why`."
+                ) from None
             raise
 
     return nodes.with_failover(attempt, until)
 
 
-def await_response(session: Session, method: str, endpoint: str, attempt_timeout: float, until: float) -> Plan[Message]:
-    """Waits for the response, and meanwhile checks that the node is neither frozen nor partitioned."""
+def await_response(
+    session: Session, method: str, endpoint: str, attempt_timeout: float, until: float
+) -> Plan[Message]:
+    """Waits for the response, and meanwhile checks that the node is neither frozen nor
+    partitioned.
+    """
     messages: list[Message] = []
     while True:
         try:

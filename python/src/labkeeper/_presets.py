@@ -1,4 +1,6 @@
-"""The plans for presets and their restores, and their result types. A plan is a generator that yields I/O steps (see `_core`)."""
+"""The plans for presets and their restores, and their result types. A plan is a generator that
+yields I/O steps (see `_core`).
+"""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -41,7 +43,9 @@ class Preset:
     omitted: Mapping[str, str] = field(default_factory=dict)
     """The reason for each selected tag that has no row. Only `save_preset` fills it."""
     differences: Mapping[str, str] = field(default_factory=dict)
-    """A description for each tag whose device does not confirm the setpoint. Only `save_preset` fills it."""
+    """A description for each tag whose device does not confirm the setpoint. Only `save_preset`
+    fills it.
+    """
 
 
 @dataclass(frozen=True)
@@ -58,7 +62,9 @@ class PresetSummary:
 
 @dataclass(frozen=True)
 class ComparedRow:
-    """A row of a preset beside the lab or another preset. `pandas.DataFrame(lab.compare_preset(name))` has a row for each."""
+    """A row of a preset beside the lab or another preset.
+    `pandas.DataFrame(lab.compare_preset(name))` has a row for each.
+    """
 
     tag: str
     saved: Value | None
@@ -66,12 +72,16 @@ class ComparedRow:
     unit: str
     equal: bool
     ramp_s: float
-    """The expected duration of the ramp to the saved value; 0 if the value is written in one step."""
+    """The expected duration of the ramp to the saved value; 0 if the value is written in one
+    step.
+    """
     refusals: tuple[str, ...]
     """Every reason for which a restore would refuse this row."""
     note: str
     warnings: tuple[str, ...] = ()
-    """Risks that do not prevent a restore, such as the order of the rows, or a running program that uses the tag."""
+    """Risks that do not prevent a restore, such as the order of the rows, or a running program that
+    uses the tag.
+    """
 
 
 @dataclass(frozen=True)
@@ -89,7 +99,9 @@ class RestoredRow:
 
 @dataclass(frozen=True)
 class Restore:
-    """The state of a restore. If all rows were already equal, it is done, has no rows, and its id is empty."""
+    """The state of a restore. If all rows were already equal, it is done, has no rows, and its id
+    is empty.
+    """
 
     id: str
     name: str
@@ -105,7 +117,9 @@ class Restore:
 
 
 class RestoreStopped(LabError):
-    """A restore has failed or was cancelled. Some rows may have been written: `restore` has the result of each."""
+    """A restore has failed or was cancelled. Some rows may have been written: `restore` has the
+    result of each.
+    """
 
     restore: Restore
 
@@ -119,7 +133,14 @@ def presets(session: Session) -> Plan[list[PresetSummary]]:
     """
     response = yield from session.read_local("PresetService/ListPresets")
     return [
-        PresetSummary(p.name, p.revision.revision, p.description, p.row_count, p.revision.author, from_ns(p.revision.time_unix_ns))
+        PresetSummary(
+            p.name,
+            p.revision.revision,
+            p.description,
+            p.row_count,
+            p.revision.author,
+            from_ns(p.revision.time_unix_ns),
+        )
         for p in response.presets
     ]
 
@@ -135,7 +156,9 @@ def preset(session: Session, name: str) -> Plan[Preset]:
         'furnace/furnace-1/zone1_setpoint'
     """
     response = yield from session.read_local("PresetService/GetPreset", name=name)
-    return Preset(name, response.revision.revision, response.preset.description, _rows(response.preset))
+    return Preset(
+        name, response.revision.revision, response.preset.description, _rows(response.preset)
+    )
 
 
 def save_preset(
@@ -149,13 +172,15 @@ def save_preset(
 ) -> Plan[Preset]:
     """Saves the current values of some setpoints as a preset. An existing preset is replaced.
 
-    A row with an unknown tag issues a `NoMatchWarning`. A device whose value differs from its setpoint issues a `PresetWarning`.
+    A row with an unknown tag issues a `NoMatchWarning`. A device whose value differs from its
+    setpoint issues a `PresetWarning`.
 
     Args:
         name: The preset's name.
         *globs: The tags to save. Without any, these are the tags of the existing preset.
         at: Takes the values from the history at this time, such as "-8h".
-        rows: Gives the values and their order directly, as `PresetRow` objects or as a dict of tags and values.
+        rows: Gives the values and their order directly, as `PresetRow` objects or as a dict of tags
+            and values.
         description: A description for users.
         reason: The reason for the audit log.
 
@@ -167,12 +192,20 @@ def save_preset(
     differences: dict[str, str] = {}
     request: dict[str, Any] = {"name": name, "reason": reason}
     if rows is None:
-        at_ms = 0 if at is None else max(1, unix_ms(at, (yield from session.nodes.site_time(session.until()))))
-        captured = yield from session.read_local("PresetService/CapturePreset", selectors=globs, at_unix_ms=at_ms, name=name)
+        at_ms = (
+            0
+            if at is None
+            else max(1, unix_ms(at, (yield from session.nodes.site_time(session.until()))))
+        )
+        captured = yield from session.read_local(
+            "PresetService/CapturePreset", selectors=globs, at_unix_ms=at_ms, name=name
+        )
         rows, omitted = _rows(captured.preset), {tag.tag: tag.reason for tag in captured.omitted}
         if not rows:
             reasons = "; ".join(f"{tag}: {why}" for tag, why in list(omitted.items())[:3])
-            raise Rejected(f"no selected tag has a value to save ({reasons})", "LAB3092", "Select other tags.")
+            raise Rejected(
+                f"no selected tag has a value to save ({reasons})", "LAB3092", "Select other tags."
+            )
         differences = dict(sorted(captured.differences.items()))
         warn_of_preset(f"{tag}: {difference}" for tag, difference in differences.items())
         description = captured.preset.description if description is None else description
@@ -180,12 +213,23 @@ def save_preset(
     elif globs or at is not None:
         raise ValueError("give either rows, or globs and a time")
     else:
-        rows = tuple(PresetRow(tag, value) for tag, value in rows.items()) if isinstance(rows, Mapping) else tuple(rows)
+        rows = (
+            tuple(PresetRow(tag, value) for tag, value in rows.items())
+            if isinstance(rows, Mapping)
+            else tuple(rows)
+        )
         if not all(isinstance(row, PresetRow) for row in rows):
-            raise TypeError("rows must be a dict of tags and values, or a list of labkeeper.PresetRow")
+            raise TypeError(
+                "rows must be a dict of tags and values, or a list of labkeeper.PresetRow"
+            )
         yield from warn_of_unknown_tags(session, [row.tag for row in rows])
-    wire = [{"tag": row.tag, "value": to_value(row.value), "unit": row.unit, "no_wait": not row.wait} for row in rows]
-    saved = yield from session.mutate("PresetService/SavePreset", preset={"description": description, "rows": wire}, **request)
+    wire = [
+        {"tag": row.tag, "value": to_value(row.value), "unit": row.unit, "no_wait": not row.wait}
+        for row in rows
+    ]
+    saved = yield from session.mutate(
+        "PresetService/SavePreset", preset={"description": description, "rows": wire}, **request
+    )
     return Preset(name, saved.revision, description or "", rows, omitted, differences)
 
 
@@ -200,7 +244,9 @@ def delete_preset(session: Session, name: str, *, reason: str = "") -> Plan[None
         >>> preset = lab.save_preset("trial", rows={"furnace/psu-1/voltage_setpoint": 0})
         >>> lab.delete_preset("trial")
     """
-    yield from session.mutate("DocumentService/DeleteDocument", kind="preset", name=name, reason=reason)
+    yield from session.mutate(
+        "DocumentService/DeleteDocument", kind="preset", name=name, reason=reason
+    )
 
 
 def compare_preset(session: Session, name: str, other: str = "") -> Plan[list[ComparedRow]]:
@@ -211,9 +257,15 @@ def compare_preset(session: Session, name: str, other: str = "") -> Plan[list[Co
         other: Another preset, to compare with instead of the lab.
 
     Examples:
-        >>> changes = {row.tag: (row.current, row.saved) for row in lab.compare_preset("standby") if not row.equal}
+        >>> changes = {
+        ...     row.tag: (row.current, row.saved)
+        ...     for row in lab.compare_preset("standby")
+        ...     if not row.equal
+        ... }
     """
-    response = yield from session.read_local("PresetService/ComparePreset", name=name, other=other, actor=session.actor)
+    response = yield from session.read_local(
+        "PresetService/ComparePreset", name=name, other=other, actor=session.actor
+    )
     return [
         ComparedRow(
             row.saved.tag,
@@ -231,18 +283,27 @@ def compare_preset(session: Session, name: str, other: str = "") -> Plan[list[Co
 
 
 def restore_preset(
-    session: Session, name: str, *, skip: Iterable[str] = (), all: bool = False, wait: bool = True, reason: str = "", key: str | None = None
+    session: Session,
+    name: str,
+    *,
+    skip: Iterable[str] = (),
+    all: bool = False,
+    wait: bool = True,
+    reason: str = "",
+    key: str | None = None,
 ) -> Plan[Restore]:
-    """Writes the rows of a preset that differ from the lab, in their order. The site runs the restore, even if this program ends.
+    """Writes the rows of a preset that differ from the lab, in their order. The site runs the
+    restore, even if this program ends.
 
-    If a row would be refused, the call raises `Rejected` and nothing is written. Each warning of the review issues a `PresetWarning` before
-    anything is written.
+    If a row would be refused, the call raises `Rejected` and nothing is written. Each warning of
+    the review issues a `PresetWarning` before anything is written.
 
     Args:
         name: The preset's name.
         skip: The tags to leave out.
         all: Also writes the rows that are already equal.
-        wait: Returns when the restore is done, however long its ramps take, or raises `RestoreStopped`.
+        wait: Returns when the restore is done, however long its ramps take, or raises
+            `RestoreStopped`.
         reason: The reason for the audit log.
         key: An idempotency key. A repeated call with the same key returns the earlier restore.
 
@@ -251,14 +312,24 @@ def restore_preset(
         'done'
     """
     if not isinstance(name, str):
-        raise TypeError(f"restore_preset takes the name of a preset, not a {type(name).__name__}; pass preset.name")
+        raise TypeError(
+            f"restore_preset takes the name of a preset, not a {type(name).__name__}; pass "
+            "preset.name"
+        )
     return _start(session, {"name": name}, skip, all, wait, reason, key)
 
 
 def undo_restore(
-    session: Session, restore: Restore | str, *, skip: Iterable[str] = (), wait: bool = True, reason: str = "", key: str | None = None
+    session: Session,
+    restore: Restore | str,
+    *,
+    skip: Iterable[str] = (),
+    wait: bool = True,
+    reason: str = "",
+    key: str | None = None,
 ) -> Plan[Restore]:
-    """Writes back the values from before a restore, for the rows that it has started and in reverse order. See `restore_preset`.
+    """Writes back the values from before a restore, for the rows that it has started and in reverse
+    order. See `restore_preset`.
 
     Args:
         restore: The restore or its id.
@@ -277,12 +348,15 @@ def undo_restore(
     return (yield from _start(session, {"undo": _id(restore)}, skip, False, wait, reason, key))
 
 
-def wait_for_restore(session: Session, restore: Restore | str, timeout: Duration | None = None) -> Plan[Restore]:
+def wait_for_restore(
+    session: Session, restore: Restore | str, timeout: Duration | None = None
+) -> Plan[Restore]:
     """Waits until a restore is done. Raises `RestoreStopped` if it has failed or was cancelled.
 
     Args:
         restore: The restore or its id.
-        timeout: Raises `TimeoutError` if it is still running after this time. By default, there is no limit.
+        timeout: Raises `TimeoutError` if it is still running after this time. By default, there is
+            no limit.
 
     Examples:
         >>> restore = lab.restore_preset("standby", wait=False)
@@ -293,13 +367,19 @@ def wait_for_restore(session: Session, restore: Restore | str, timeout: Duration
         return restore
     until = None if timeout is None else session.nodes.clock.monotonic() + seconds(timeout)
     while True:
-        (message,) = (yield from session.call("PresetService/ListRestores", id=_id(restore))).restores
+        (message,) = (
+            yield from session.call("PresetService/ListRestores", id=_id(restore))
+        ).restores
         current = _restore(message)
         if current.state == "done":
             return current
         if current.state != "running":
             remedy = "Restore again to continue, or call `lab.undo_restore(error.restore)`."
-            stopped = RestoreStopped(f"the restore of {current.name} has stopped: {message.error.message}", message.error.code, remedy)
+            stopped = RestoreStopped(
+                f"the restore of {current.name} has stopped: {message.error.message}",
+                message.error.code,
+                remedy,
+            )
             stopped.restore = current
             raise stopped
         if until is not None and session.nodes.clock.monotonic() >= until:
@@ -308,7 +388,8 @@ def wait_for_restore(session: Session, restore: Restore | str, timeout: Duration
 
 
 def cancel_restore(session: Session, restore: Restore | str, *, reason: str = "") -> Plan[Restore]:
-    """Cancels a restore: no further row is started, its ramps stop at their current values, and its moves get their stop actions.
+    """Cancels a restore: no further row is started, its ramps stop at their current values, and its
+    moves get their stop actions.
 
     Args:
         restore: The restore or its id.
@@ -321,7 +402,11 @@ def cancel_restore(session: Session, restore: Restore | str, *, reason: str = ""
     """
     if isinstance(restore, Restore) and not restore.rows:
         return restore
-    return _restore((yield from session.mutate("PresetService/CancelRestore", id=_id(restore), reason=reason)).restore)
+    return _restore(
+        (
+            yield from session.mutate("PresetService/CancelRestore", id=_id(restore), reason=reason)
+        ).restore
+    )
 
 
 def restores(session: Session, name: str = "") -> Plan[list[Restore]]:
@@ -333,36 +418,79 @@ def restores(session: Session, name: str = "") -> Plan[list[Restore]]:
     Examples:
         >>> running = [restore for restore in lab.restores("standby") if restore.state == "running"]
     """
-    return [_restore(message) for message in (yield from session.read_local("PresetService/ListRestores", name=name)).restores]
+    return [
+        _restore(message)
+        for message in (
+            yield from session.read_local("PresetService/ListRestores", name=name)
+        ).restores
+    ]
 
 
 def _start(
-    session: Session, query: dict[str, str], skip: Iterable[str], with_equal: bool, wait: bool, reason: str, key: str | None
+    session: Session,
+    query: dict[str, str],
+    skip: Iterable[str],
+    with_equal: bool,
+    wait: bool,
+    reason: str,
+    key: str | None,
 ) -> Plan[Restore]:
     id = make_id(key)
-    started = None if key is None else next((earlier for earlier in (yield from restores(session)) if earlier.id == id), None)
+    started = (
+        None
+        if key is None
+        else next((earlier for earlier in (yield from restores(session)) if earlier.id == id), None)
+    )
     if started is None:
-        review = yield from session.read_local("PresetService/ComparePreset", actor=session.actor, **query)
+        review = yield from session.read_local(
+            "PresetService/ComparePreset", actor=session.actor, **query
+        )
         skipped = {skip} if isinstance(skip, str) else set(skip)
         if unknown := skipped - {row.saved.tag for row in review.rows}:
             raise ValueError(f"skip names {sorted(unknown)}, but there is no such row")
-        rows = [row for row in review.rows if row.saved.tag not in skipped and (with_equal or not row.equal)]
+        rows = [
+            row
+            for row in review.rows
+            if row.saved.tag not in skipped and (with_equal or not row.equal)
+        ]
         if refusals := [refusal for row in rows for refusal in row.refusals]:
-            raise Rejected("; ".join(refusal.message for refusal in refusals), refusals[0].code, "Remove the cause, or use `skip`.")
-        warn_of_preset(warning for row in review.rows if row.saved.tag not in skipped for warning in row.warnings)
+            raise Rejected(
+                "; ".join(refusal.message for refusal in refusals),
+                refusals[0].code,
+                "Remove the cause, or use `skip`.",
+            )
+        warn_of_preset(
+            warning
+            for row in review.rows
+            if row.saved.tag not in skipped
+            for warning in row.warnings
+        )
         if not rows:
             if session.actor.startswith("program "):
-                # The site checks the equal rows after an outage. Below feature level 4, it rejects a request without rows.
+                # The site checks the equal rows after an outage. Below feature level 4, it rejects
+                # a request without rows.
                 try:
-                    yield from session.mutate("PresetService/StartRestore", id=id, name=review.name, undo=query.get("undo", ""))
+                    yield from session.mutate(
+                        "PresetService/StartRestore",
+                        id=id,
+                        name=review.name,
+                        undo=query.get("undo", ""),
+                    )
                 except Rejected as error:
                     if error.code not in (_BAD_REQUEST, _LEVEL_NEEDED):
                         raise
             return Restore("", review.name, "done")
-        request = {**query, "name": review.name, "rows": [row.saved for row in rows], "reason": reason}
+        request = {
+            **query,
+            "name": review.name,
+            "rows": [row.saved for row in rows],
+            "reason": reason,
+        }
         response = yield from session.mutate("PresetService/StartRestore", id=id, **request)
         if not response.HasField("restore"):
-            response.restore.CopyFrom((yield from session.call("PresetService/ListRestores", id=id)).restores[0])
+            response.restore.CopyFrom(
+                (yield from session.call("PresetService/ListRestores", id=id)).restores[0]
+            )
         started = _restore(response.restore)
     return (yield from wait_for_restore(session, id)) if wait else started
 
@@ -374,7 +502,12 @@ def _id(restore: Restore | str) -> str:
 
 
 def _rows(message: Message) -> tuple[PresetRow, ...]:
-    return tuple(PresetRow(row.tag, getattr(row.value, row.value.WhichOneof("kind")), row.unit, not row.no_wait) for row in message.rows)
+    return tuple(
+        PresetRow(
+            row.tag, getattr(row.value, row.value.WhichOneof("kind")), row.unit, not row.no_wait
+        )
+        for row in message.rows
+    )
 
 
 def _restore(message: Message) -> Restore:
@@ -391,5 +524,13 @@ def _restore(message: Message) -> Restore:
     )
     started = from_ms(message.started_unix_ms)
     return Restore(
-        message.id, message.name, message.state, rows, message.error.message, message.actor, message.reason, started, message.undo
+        message.id,
+        message.name,
+        message.state,
+        rows,
+        message.error.message,
+        message.actor,
+        message.reason,
+        started,
+        message.undo,
     )

@@ -7,12 +7,15 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-# Windows does not replace a file that is open. A reader or a virus scanner has a small file open for milliseconds.
+# Windows does not replace a file that is open. A reader or a virus scanner has a small file open
+# for milliseconds.
 _BUSY_S = 0.5
 
 
 def make_private_folder(folder: Path) -> None:
-    """Creates the folder if necessary. On Windows, Python 3.11.10, 3.12.4 and later turn this mode into an access control list."""
+    """Creates the folder if necessary. On Windows, Python 3.11.10, 3.12.4 and later turn this mode
+    into an access control list.
+    """
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
 
 

@@ -1,4 +1,6 @@
-"""The plan that reads a program's run journal, and its result types. A plan is a generator that yields I/O steps (see `_core`)."""
+"""The plan that reads a program's run journal, and its result types. A plan is a generator that
+yields I/O steps (see `_core`).
+"""
 
 import json
 from dataclasses import dataclass, field
@@ -17,8 +19,10 @@ class ProgramStep:
 
     number: int
     kind: str
-    """once, step, until or sleep; parameter for a kept tag's value at the start; keep for an assignment to a kept tag; resume for a
-    restart or takeover; failure for a cause that stopped the run."""
+    """once, step, until or sleep; parameter for a kept tag's value at the start; keep for an
+    assignment to a kept tag; resume for a restart or takeover; failure for a cause that stopped the
+    run.
+    """
     name: str
     state: str
     """running, done, failed or stopped."""
@@ -40,12 +44,15 @@ class ProgramRun:
     started: datetime
     ended: datetime | None
     is_journal_full: bool
-    """Whether steps are missing, because the journal has reached a limit, or because running programs needed its space."""
+    """Whether steps are missing, because the journal has reached a limit, or because running
+    programs needed its space.
+    """
     steps: tuple[ProgramStep, ...] = field(repr=False)
 
 
 def program_run(session: Session, program: str) -> Plan[ProgramRun | None]:
-    """Returns the current or last run of a program with all its steps, or None if no run is recorded.
+    """Returns the current or last run of a program with all its steps, or None if no run is
+    recorded.
 
     Args:
         program: "SEGMENT/DEVICE".
@@ -60,7 +67,16 @@ def program_run(session: Session, program: str) -> Plan[ProgramRun | None]:
         return None
     end, ended = run.end, from_ns(run.end.time_unix_ns) if run.HasField("end") else None
     state, started = end.state or "running", from_ns(run.started_unix_ns)
-    return ProgramRun(run.id, state, end.message, end.traceback, started, ended, run.full, tuple(map(step_from_wire, steps)))
+    return ProgramRun(
+        run.id,
+        state,
+        end.message,
+        end.traceback,
+        started,
+        ended,
+        run.full,
+        tuple(map(step_from_wire, steps)),
+    )
 
 
 def read_journal(session: Session, program: str) -> Plan[tuple[Message, list[Message]]]:
@@ -68,13 +84,16 @@ def read_journal(session: Session, program: str) -> Plan[tuple[Message, list[Mes
     run: Message = None
     steps: list[Message] = []
     while True:
-        page = yield from session.call("RunService/GetRun", device=program, linearizable=True, **{"from": len(steps)})
+        page = yield from session.call(
+            "RunService/GetRun", device=program, linearizable=True, **{"from": len(steps)}
+        )
         if not page.HasField("run"):
             return None, []
         if steps and page.run.id != run.id:
             steps = []  # A new run has replaced the journal between two pages.
             continue
-        # The state comes from the first page, so that a run that has ended never has outdated steps.
+        # The state comes from the first page, so that a run that has ended never has outdated
+        # steps.
         run = run if steps else page.run
         steps += page.run.steps
         if len(steps) >= page.step_count:
@@ -88,4 +107,6 @@ def step_from_wire(step: Message) -> ProgramStep:
     except ValueError:
         result = step.result  # A long value of a kept tag is truncated in the journal.
     ended = from_ns(step.ended_unix_ns) if step.HasField("ended_unix_ns") else None
-    return ProgramStep(step.number, step.kind, step.name, step.state, result, from_ns(step.started_unix_ns), ended)
+    return ProgramStep(
+        step.number, step.kind, step.name, step.state, result, from_ns(step.started_unix_ns), ended
+    )

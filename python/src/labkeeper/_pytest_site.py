@@ -1,4 +1,6 @@
-"""The `site` fixture. pytest loads this module through an entry point in every run, so it imports the rest only when a test needs it."""
+"""The `site` fixture. pytest loads this module through an entry point in every run, so it imports
+the rest only when a test needs it.
+"""
 
 from __future__ import annotations
 
@@ -12,23 +14,37 @@ if TYPE_CHECKING:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "labkeeper_site(file, nodes=, drivers=, settings=): the arguments of the fixture `site`")
+    config.addinivalue_line(
+        "markers",
+        "labkeeper_site(file, nodes=, drivers=, settings=): the arguments of the fixture `site`",
+    )
 
 
 @pytest.fixture
-def labkeeper_site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    """Runs the nearest site.toml, or else the demo lab, on three nodes with simulated devices. `labkeeper.connect()` connects to it."""
+def labkeeper_site(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Site]:
+    """Runs the nearest site.toml, or else the demo lab, on three nodes with simulated devices.
+    `labkeeper.connect()` connects to it.
+    """
     from .testing import Site
 
     here, root = request.path.parent, request.config.rootpath
     marker = request.node.get_closest_marker("labkeeper_site") or pytest.mark.labkeeper_site
     options = dict(zip(["file"], marker.args, strict=bool(marker.args))) | dict(marker.kwargs)
     if "file" not in options:
-        files = (folder / "site.toml" for folder in request.path.parents if folder == here or folder.is_relative_to(root))
+        files = (
+            folder / "site.toml"
+            for folder in request.path.parents
+            if folder == here or folder.is_relative_to(root)
+        )
         options["file"] = next((file for file in files if file.exists()), None)
     options["file"] = options["file"] and here / options["file"]
     options["drivers"] = [here / folder for folder in options.get("drivers", ())]
-    with Site(tmp_path_factory.mktemp("site"), **options) as simulated, pytest.MonkeyPatch.context() as patch:
+    with (
+        Site(tmp_path_factory.mktemp("site"), **options) as simulated,
+        pytest.MonkeyPatch.context() as patch,
+    ):
         # The developer's own settings may lead to a real site.
         for name in ("LABKEEPER_TOKEN", "LABKEEPER_TOKEN_FILE", "LABKEEPER_CA_FILE"):
             patch.delenv(name, raising=False)
@@ -39,5 +55,7 @@ def labkeeper_site(request: pytest.FixtureRequest, tmp_path_factory: pytest.Temp
 
 @pytest.fixture
 def site(labkeeper_site: Site) -> Site:
-    """The short name of `labkeeper_site`. A project's own fixture with this name takes precedence."""
+    """The short name of `labkeeper_site`. A project's own fixture with this name takes
+    precedence.
+    """
     return labkeeper_site

@@ -1,4 +1,6 @@
-"""Converts the results, outcomes and exceptions of a program's steps to JSON for the run journal, and back."""
+"""Converts the results, outcomes and exceptions of a program's steps to JSON for the run journal,
+and back.
+"""
 
 from __future__ import annotations
 
@@ -15,12 +17,16 @@ from .errors import LabError
 from .tables import Readings
 from .types import Outcome, RampStatus, Reading, Via
 
-# An exception's arguments and attributes may take this much of a step. A longer exception keeps only the start of its message.
+# An exception's arguments and attributes may take this much of a step. A longer exception keeps
+# only the start of its message.
 _ERROR_BYTES_MAX = 4_000
-# The keys that mark readings in a step's result, and the plain fields of a stored reading with their defaults.
+# The keys that mark readings in a step's result, and the plain fields of a stored reading with
+# their defaults.
 _READING, _READINGS = "$reading", "$readings"
 _READING_FIELDS: dict[str, Any] = {
-    **dict.fromkeys(("tag", "unit", "quality", "owner", "why", "type", "access", "x", "number_format"), ""),
+    **dict.fromkeys(
+        ("tag", "unit", "quality", "owner", "why", "type", "access", "x", "number_format"), ""
+    ),
     "is_array": False,
 }
 
@@ -45,7 +51,8 @@ def encode_result(value: object) -> str:
         raise TypeError(f"the step's result cannot be stored as JSON: {error}; {remedy}") from None
     if size > RESULT_BYTES_MAX:
         raise ValueError(
-            f"the step's result has {size} bytes of JSON, more than {RESULT_BYTES_MAX}; write it to a file, and return its name"
+            f"the step's result has {size} bytes of JSON, more than {RESULT_BYTES_MAX}; write it "
+            "to a file, and return its name"
         )
     return text
 
@@ -62,7 +69,9 @@ def decode_result(text: str) -> Any:
 
 
 def _encode_reading(reading: Reading) -> dict[str, Any]:
-    """Keeps the sample, and what is needed to compare and show it. A description would take most of the journal's space."""
+    """Keeps the sample, and what is needed to compare and show it. A description would take most of
+    the journal's space.
+    """
     record = {name: value for name in _READING_FIELDS if (value := getattr(reading, name))}
     record |= {"value": reading.value, "time": reading.time and reading.time.isoformat()}
     if reading.labels:
@@ -81,7 +90,16 @@ def _decode_reading(record: dict[str, Any]) -> Reading:
     time = record["time"] and datetime.fromisoformat(record["time"])
     fields = {name: record.get(name, default) for name, default in _READING_FIELDS.items()}
     labels = dict(record.get("labels", ()))
-    return Reading(value=value, time=time, labels=labels, setpoint=None, limits=None, description="", ramp=None, **fields)
+    return Reading(
+        value=value,
+        time=time,
+        labels=labels,
+        setpoint=None,
+        limits=None,
+        description="",
+        ramp=None,
+        **fields,
+    )
 
 
 def _is_json(value: object) -> bool:
@@ -106,14 +124,22 @@ def encode_error(error: Exception) -> dict[str, Any]:
     """Returns an exception's type, and those of its arguments and attributes that JSON can hold."""
     attributes = {name: value for name, value in vars(error).items() if _is_json(value)}
     return {
-        "types": [_type_name(kind) for kind in type(error).__mro__ if issubclass(kind, Exception) and kind is not Exception][:8],
+        "types": [
+            _type_name(kind)
+            for kind in type(error).__mro__
+            if issubclass(kind, Exception) and kind is not Exception
+        ][:8],
         "args": error.args if _is_json(error.args) else [str(error)[:300]],
-        "attributes": attributes if _is_json(attributes) else {name: str(value)[:100] for name, value in list(attributes.items())[:3]},
+        "attributes": attributes
+        if _is_json(attributes)
+        else {name: str(value)[:100] for name, value in list(attributes.items())[:3]},
     }
 
 
 def decode_error(record: dict[str, Any]) -> Exception:
-    """Rebuilds an exception without calling its constructor. If this process cannot build its class, the nearest base class is used."""
+    """Rebuilds an exception without calling its constructor. If this process cannot build its
+    class, the nearest base class is used.
+    """
     known = {_type_name(kind): kind for kind in reversed(list(_subclasses(Exception)))}
     error = Exception()
     for kind in [known[name] for name in record["types"] if name in known]:
@@ -126,19 +152,33 @@ def decode_error(record: dict[str, Any]) -> Exception:
 
 
 def encode_outcome(outcome: Outcome) -> dict[str, Any]:
-    fields = {each.name: getattr(outcome, each.name) for each in dataclasses.fields(outcome) if each.name != "_via"}
-    fields["steps"] = {state: (time - EPOCH) // EPOCH.resolution for state, time in outcome.steps.items()}
+    fields = {
+        each.name: getattr(outcome, each.name)
+        for each in dataclasses.fields(outcome)
+        if each.name != "_via"
+    }
+    fields["steps"] = {
+        state: (time - EPOCH) // EPOCH.resolution for state, time in outcome.steps.items()
+    }
     fields["ramp"] = outcome.ramp and dataclasses.asdict(outcome.ramp)
     fields["error"] = None if outcome.error is None else encode_error(outcome.error)
     # A command that was never sent still has the caller's value, which may be of any type and size.
     fields["value"] = outcome.value if _is_json(outcome.value) else str(outcome.value)[:300]
     # The other fields are empty by default.
-    return {name: value for name, value in fields.items() if value or name in ("id", "tag", "value", "steps", "result")}
+    return {
+        name: value
+        for name, value in fields.items()
+        if value or name in ("id", "tag", "value", "steps", "result")
+    }
 
 
 def decode_outcome(record: dict[str, Any], via: Via) -> Outcome:
-    fields = {each.name: record[each.name] for each in dataclasses.fields(Outcome) if each.name in record}
-    fields["steps"] = {state: from_ns(1_000 * microseconds) for state, microseconds in record["steps"].items()}
+    fields = {
+        each.name: record[each.name] for each in dataclasses.fields(Outcome) if each.name in record
+    }
+    fields["steps"] = {
+        state: from_ns(1_000 * microseconds) for state, microseconds in record["steps"].items()
+    }
     fields["ramp"] = RampStatus(**record["ramp"]) if "ramp" in record else None
     fields["error"] = error = decode_error(record["error"]) if "error" in record else None
     outcome = Outcome(**fields, _via=via)

@@ -25,20 +25,37 @@ _DOWNLOAD = "RunDataService/DownloadRun"
 
 
 def append_rows(session: Session, run: int, attempt: int, batch: RowBatch) -> Plan[Message]:
-    fields = {"run": run, "attempt": attempt, "first_row": batch.first_row, "columns": batch.columns, "position": batch.position}
+    fields = {
+        "run": run,
+        "attempt": attempt,
+        "first_row": batch.first_row,
+        "columns": batch.columns,
+        "position": batch.position,
+    }
     return session.nodes.call(
-        "RunDataService/AppendRunRows", fields, session.until(), waits=_WAIT_S + batch.size / _BYTES_PER_S, is_write=True
+        "RunDataService/AppendRunRows",
+        fields,
+        session.until(),
+        waits=_WAIT_S + batch.size / _BYTES_PER_S,
+        is_write=True,
     )
 
 
 def read_rows(session: Session, run: int, **fields: Any) -> Plan[Message]:
-    return session.nodes.call("RunDataService/ReadRunRows", {"run": run, **fields}, session.until(), waits=_WAIT_S)
+    return session.nodes.call(
+        "RunDataService/ReadRunRows", {"run": run, **fields}, session.until(), waits=_WAIT_S
+    )
 
 
 def load_run(
-    session: Session, run: _runs.RunRecord | int, *, arrays: bool = True, progress: Callable[[int, int], object] | None = None
+    session: Session,
+    run: _runs.RunRecord | int,
+    *,
+    arrays: bool = True,
+    progress: Callable[[int, int], object] | None = None,
 ) -> Plan[RunData]:
-    """Returns the rows that a run has so far. If some of them are on no node that responds, it raises `Unreachable`.
+    """Returns the rows that a run has so far. If some of them are on no node that responds, it
+    raises `Unreachable`.
 
     Args:
         run: The run's id or record.
@@ -57,17 +74,27 @@ def load_run(
     total: int | None = None
     while total is None or done < total:
         limit = None if total is None else min(total - done, 2**31)
-        page = yield from read_rows(session, record.id, first_row=done, limit=limit, without_arrays=not arrays)
-        pages.append((page.page_rows, [column for column in page.columns if arrays or not column.array]))
+        page = yield from read_rows(
+            session, record.id, first_row=done, limit=limit, without_arrays=not arrays
+        )
+        pages.append(
+            (page.page_rows, [column for column in page.columns if arrays or not column.array])
+        )
         # A takeover may drop rows that were not acknowledged.
-        done, total = done + page.page_rows, page.row_count if total is None else min(total, page.row_count)
+        done, total = (
+            done + page.page_rows,
+            page.row_count if total is None else min(total, page.row_count),
+        )
         if progress:
             progress(done, total)
     return RunData(pages, run=record)
 
 
-def follow_run(session: Session, run: _runs.RunRecord | int, *, first_row: int = 0, arrays: bool = True) -> Plan[None]:
-    """Yields each row of a run once, in `RunData` objects, as it is recorded. It waits for a queued run, and ends when the run has ended.
+def follow_run(
+    session: Session, run: _runs.RunRecord | int, *, first_row: int = 0, arrays: bool = True
+) -> Plan[None]:
+    """Yields each row of a run once, in `RunData` objects, as it is recorded. It waits for a queued
+    run, and ends when the run has ended.
 
     Args:
         run: The run's id or record.
@@ -84,15 +111,29 @@ def follow_run(session: Session, run: _runs.RunRecord | int, *, first_row: int =
     pause_cause = ""
     while True:
         yield from session.nodes.switch_if_partitioned(session.nodes.order[0])
-        page = yield from read_rows(session, _runs.run_id_of(run), first_row=first_row, without_arrays=not arrays)
+        page = yield from read_rows(
+            session, _runs.run_id_of(run), first_row=first_row, without_arrays=not arrays
+        )
         if page.page_rows:
-            yield Emit(RunData([(page.page_rows, [column for column in page.columns if arrays or not column.array])], first_row))
+            yield Emit(
+                RunData(
+                    [
+                        (
+                            page.page_rows,
+                            [column for column in page.columns if arrays or not column.array],
+                        )
+                    ],
+                    first_row,
+                )
+            )
             first_row += page.page_rows
         if first_row >= page.row_count:
             if page.ended:
                 return
             if not page.row_count:
-                found = yield from session.read_local("RunRecordService/GetRunRecord", id=_runs.run_id_of(run))
+                found = yield from session.read_local(
+                    "RunRecordService/GetRunRecord", id=_runs.run_id_of(run)
+                )
                 pause_cause = _runs.warn_if_paused(found.run, pause_cause)
             yield Sleep(_FOLLOW_EVERY_S)
 
@@ -105,7 +146,8 @@ def download_run(
     overwrite: bool = False,
     progress: Callable[[int, int], object] | None = None,
 ) -> Plan[Path]:
-    """Saves the rows that a run has so far as one file, and returns its path. The file appears only when it is complete.
+    """Saves the rows that a run has so far as one file, and returns its path. The file appears only
+    when it is complete.
 
     Args:
         run: The run's id or record.
@@ -126,7 +168,9 @@ def download_run(
     if target.suffix.lower() not in (".parquet", ".csv"):
         raise ValueError(f"{target}: the name must end in .parquet or .csv")
     if target.exists() and not overwrite:
-        raise FileExistsError(f"{target} already exists: choose another name, or pass overwrite=True")
+        raise FileExistsError(
+            f"{target} already exists: choose another name, or pass overwrite=True"
+        )
     target.parent.mkdir(parents=True, exist_ok=True)
 
     def gather(read_timeout: float) -> Plan[Path]:
@@ -138,4 +182,11 @@ def download_run(
                         progress(chunks[-1].rows_done, chunks[-1].row_count)
             return Path(folder, target.name).replace(target)
 
-    return (yield from _collect(session, _DOWNLOAD, {"run": _runs.run_id_of(run), "format": target.suffix.lower()[1:]}, gather))
+    return (
+        yield from _collect(
+            session,
+            _DOWNLOAD,
+            {"run": _runs.run_id_of(run), "format": target.suffix.lower()[1:]},
+            gather,
+        )
+    )

@@ -1,4 +1,6 @@
-"""Fills in the record of a program's run. The site creates the record, and ends it with the journal."""
+"""Fills in the record of a program's run. The site creates the record, and ends it with the
+journal.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,8 @@ from .errors import LabError, Rejected
 class ProgramRecord:
     """The record of the current run. If the site has none, `id` is 0 and nothing is stored.
 
-    A failure to store something becomes the record's warning. It must not keep a procedure from running, or from ending.
+    A failure to store something becomes the record's warning. It must not keep a procedure from
+    running, or from ending.
     """
 
     def __init__(self, lab: ProgramLab, stored: Message | None) -> None:
@@ -56,5 +59,7 @@ class ProgramRecord:
                 self._warn(f"the parameters are only in the steps: {error}")
 
     def _warn(self, text: str) -> None:
-        self._warning = truncate(f"{self._warning}; {text}" if self._warning else text, MESSAGE_BYTES_MAX)
+        self._warning = truncate(
+            f"{self._warning}; {text}" if self._warning else text, MESSAGE_BYTES_MAX
+        )
         self._report(warning=self._warning)

@@ -1,4 +1,6 @@
-"""A run that a client executes itself, such as a sweep in a notebook. A thread or a task sends its rows, and reports that it is alive."""
+"""A run that a client executes itself, such as a sweep in a notebook. A thread or a task sends its
+rows, and reports that it is alive.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,8 @@ from .errors import Cancelled, InDoubt, LabError, Rejected, Unreachable
 if TYPE_CHECKING:
     import asyncio
 
-# The pause between two rounds of the sender. Each request becomes a file on two nodes, and a killed client loses the rows of this time.
+# The pause between two rounds of the sender. Each request becomes a file on two nodes, and a killed
+# client loses the rows of this time.
 SEND_EVERY_S = 0.1
 # `record` waits while this many batches of about 2 MiB are not acknowledged.
 BATCHES_MAX = 16
@@ -32,7 +35,14 @@ class RecordingState:
     id = 0
     """The run's id."""
 
-    def __init__(self, session: Session, label: str, parameters: Mapping[str, Any] | None, segment: str, code: str) -> None:
+    def __init__(
+        self,
+        session: Session,
+        label: str,
+        parameters: Mapping[str, Any] | None,
+        segment: str,
+        code: str,
+    ) -> None:
         self._session, self._start = session, (label, parameters or {}, segment, code)
         self._buffer, self._buffer_lock = RowBuffer(), threading.Lock()
         self._reported_at = time.monotonic()
@@ -54,14 +64,24 @@ class RecordingState:
         """The other rows. After a failure, they can be saved from here."""
         with self._buffer_lock:
             self._buffer.close_batch()
-            return RunData([(batch.end_row - batch.first_row, batch.columns) for batch in self._buffer.batches], self.acknowledged)
+            return RunData(
+                [
+                    (batch.end_row - batch.first_row, batch.columns)
+                    for batch in self._buffer.batches
+                ],
+                self.acknowledged,
+            )
 
     def __repr__(self) -> str:
         return f"<Recording of run {self.id}: {self.acknowledged} of {self.rows} rows acknowledged>"
 
     def _open(self) -> Plan[None]:
         label, parameters, segment, code = self._start
-        self.id = (yield from _run_documents.open_run(self._session, label, parameters, segment=segment, code=code)).id
+        self.id = (
+            yield from _run_documents.open_run(
+                self._session, label, parameters, segment=segment, code=code
+            )
+        ).id
 
     def _add(self, row: Mapping[str, Any] | None, values: dict[str, Any]) -> bool:
         """Returns whether the caller must wait for the site."""
@@ -86,19 +106,34 @@ class RecordingState:
         except LabError as error:
             failure = error
             if isinstance(error, Rejected):
-                failure = self._refusal = self._why_ended((yield from _runs.get_run(self._session, self.id))) or error
-            failure.add_note(f"The rows from {self.acknowledged} on are not acknowledged. They are in run.unacknowledged.")
+                failure = self._refusal = (
+                    self._why_ended((yield from _runs.get_run(self._session, self.id))) or error
+                )
+            failure.add_note(
+                f"The rows from {self.acknowledged} on are not acknowledged. They are in "
+                "run.unacknowledged."
+            )
             raise failure from None
 
     def _why_ended(self, record: _runs.RunRecord) -> LabError | None:
-        ending = f"run {self.id} has ended as {record.state}" + (f": {record.message}" if record.message else "")
-        return None if record.state == "running" else Cancelled(ending, remedy="Start a new run to record further rows.")
+        ending = f"run {self.id} has ended as {record.state}" + (
+            f": {record.message}" if record.message else ""
+        )
+        return (
+            None
+            if record.state == "running"
+            else Cancelled(ending, remedy="Start a new run to record further rows.")
+        )
 
     def _send_round(self) -> Plan[None]:
-        """The rows stay in the buffer while the site is unreachable. A refusal is raised by the user's next call."""
+        """The rows stay in the buffer while the site is unreachable. A refusal is raised by the
+        user's next call.
+        """
         try:
             if time.monotonic() - self._reported_at >= _runs.REPORT_EVERY_S:
-                self._refusal = self._why_ended((yield from _runs.report_run(self._session, self.id, rows=self.acknowledged)))
+                self._refusal = self._why_ended(
+                    (yield from _runs.report_run(self._session, self.id, rows=self.acknowledged))
+                )
                 self._reported_at = time.monotonic()
             if not self._refusal:
                 yield from self._flush()
@@ -119,7 +154,9 @@ class RecordingState:
         """A run with unacknowledged rows is left open, so that `close` can be called again."""
         state, message = self._ending or ("done", "")
         yield from self._flush()
-        yield from _runs.report_run(self._session, self.id, rows=self.acknowledged, end=state, message=message)
+        yield from _runs.report_run(
+            self._session, self.id, rows=self.acknowledged, end=state, message=message
+        )
 
 
 class Recording(RecordingState):
@@ -129,7 +166,11 @@ class Recording(RecordingState):
     """
 
     def _begin(self) -> Self:
-        self._lab, self._sending, self._closed = self._session.via.lab, threading.Lock(), threading.Event()
+        self._lab, self._sending, self._closed = (
+            self._session.via.lab,
+            threading.Lock(),
+            threading.Event(),
+        )
         self._lab._execute(self._open())
         threading.Thread(target=self._send_loop, name=f"rows of run {self.id}", daemon=True).start()
         self._process = os.getpid()
@@ -137,11 +178,14 @@ class Recording(RecordingState):
         return self
 
     def record(self, row: Mapping[str, Any] | None = None, /, **values: Any) -> None:
-        """Adds a row, which is sent in the background. Raises `Cancelled` if someone has stopped the run.
+        """Adds a row, which is sent in the background. Raises `Cancelled` if someone has stopped
+        the run.
 
         Args:
-            row: Values by the names of their columns, such as the result of `lab.measure` for several tags.
-            **values: Further values: readings, numbers, texts, arrays, or pairs of a value and its unit.
+            row: Values by the names of their columns, such as the result of `lab.measure` for
+                several tags.
+            **values: Further values: readings, numbers, texts, arrays, or pairs of a value and its
+                unit.
 
         Examples:
             >>> with lab.record_run("sweep") as run:
@@ -164,7 +208,8 @@ class Recording(RecordingState):
             self._lab._execute(self._flush())
 
     def close(self) -> None:
-        """Waits until all rows are acknowledged, and ends the run. If that fails, it can be called again.
+        """Waits until all rows are acknowledged, and ends the run. If that fails, it can be called
+        again.
 
         Examples:
             >>> run = lab.record_run("sweep")
@@ -198,16 +243,21 @@ class Recording(RecordingState):
 
 
 class AsyncRecording(RecordingState):
-    """The run of `aio.Lab.record_run`, for an `async with` block. It ends like `labkeeper.Recording`."""
+    """The run of `aio.Lab.record_run`, for an `async with` block. It ends like
+    `labkeeper.Recording`.
+    """
 
     _sender: asyncio.Task[None]
 
     async def record(self, row: Mapping[str, Any] | None = None, /, **values: Any) -> None:
-        """Adds a row, which is sent in the background. It has the parameters of `labkeeper.Recording.record`.
+        """Adds a row, which is sent in the background. It has the parameters of
+        `labkeeper.Recording.record`.
 
         Examples:
             >>> async with lab.record_run("sweep") as run:
-            ...     await run.record(bias=(0.5, "V"), voltage=await lab.measure("furnace/psu-1/voltage"))
+            ...     await run.record(
+            ...         bias=(0.5, "V"), voltage=await lab.measure("furnace/psu-1/voltage")
+            ...     )
         """
         if self._add(row, values):
             await self.flush()
@@ -224,7 +274,8 @@ class AsyncRecording(RecordingState):
             await self._lab._execute(self._flush())
 
     async def close(self) -> None:
-        """Waits until all rows are acknowledged, and ends the run. If that fails, it can be called again.
+        """Waits until all rows are acknowledged, and ends the run. If that fails, it can be called
+        again.
 
         Examples:
             >>> async with lab.record_run("sweep") as run:

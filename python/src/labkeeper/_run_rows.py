@@ -1,8 +1,9 @@
 """Records the rows of a program's run, each exactly once across replays.
 
-All earlier rows are acknowledged before a step is journaled. A replay therefore skips every row while it has steps to repeat. For the rows
-after those steps, each append stores a *position*: the number of steps that the run had begun, and how often each place in the code has
-recorded since the last of them. The sleeps of polling loops are not counted, because their number differs in a replay.
+All earlier rows are acknowledged before a step is journaled. A replay therefore skips every row
+while it has steps to repeat. For the rows after those steps, each append stores a *position*: the
+number of steps that the run had begun, and how often each place in the code has recorded since the
+last of them. The sleeps of polling loops are not counted, because their number differs in a replay.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ from .errors import InDoubt, LabError, Unreachable
 
 T = TypeVar("T")
 
-# How long a run waits for nodes that can store or supply its rows, before it cleans up and fails. A node restarts in less.
+# How long a run waits for nodes that can store or supply its rows, before it cleans up and fails. A
+# node restarts in less.
 _WAIT_MAX_S = 60.0
 _thread = threading.local()
 
@@ -55,7 +57,10 @@ class RunRows(JournaledRun):
 
     def record_row(self, row: Mapping[str, Any]) -> None:
         if threading.get_ident() != self._tasks.main.thread:
-            raise RuntimeError("record() can be called only from the thread of run(), because a replay needs the rows in one order")
+            raise RuntimeError(
+                "record() can be called only from the thread of run(), because a replay needs the "
+                "rows in one order"
+            )
         if self._tasks.dry_run() or (buffer := self._open_rows()) is None:
             return
         place = _call_stack.place(self._outermost, "")
@@ -67,7 +72,10 @@ class RunRows(JournaledRun):
         stored_steps, stored_calls = self._stored
         position = calls
         if stored_steps == self._steps_begun:
-            position = {each: max(calls.get(each, 0), stored_calls.get(each, 0)) for each in calls | stored_calls}
+            position = {
+                each: max(calls.get(each, 0), stored_calls.get(each, 0))
+                for each in calls | stored_calls
+            }
         with self._rows_lock:
             buffer.add(cells)
             # A call that has raised is not counted, because a replay does not repeat its exception.
@@ -89,12 +97,17 @@ class RunRows(JournaledRun):
                     buffer.acknowledge()
                     self._rows_sent_at = self._lab._monotonic()
             except LabError as error:
-                self._has_lost_rows, failure = True, f"the rows from {buffer.acknowledged} on cannot be stored: {error}"
+                self._has_lost_rows, failure = (
+                    True,
+                    f"the rows from {buffer.acknowledged} on cannot be stored: {error}",
+                )
         if failure:
             self._fail(failure)
 
     def _row_count(self) -> int:
-        return self._buffer.acknowledged if self._buffer else self._journaled_rows(self.journal.steps)
+        return (
+            self._buffer.acknowledged if self._buffer else self._journaled_rows(self.journal.steps)
+        )
 
     def _has_rows(self) -> bool:
         return bool(self.record.id) or self._lab.has_rows_without_record
@@ -112,7 +125,9 @@ class RunRows(JournaledRun):
         return self._steps_begun == stored_steps and call <= stored_calls.get(place, 0)
 
     def _open_rows(self) -> RowBuffer | None:
-        """Takes the rows over from the earlier processes. Returns `None` if the run is failing for lack of rows."""
+        """Takes the rows over from the earlier processes. Returns `None` if the run is failing for
+        lack of rows.
+        """
         if self._buffer is None and not self._has_lost_rows:
             if not self._has_rows():
                 raise Failed("record() needs feature level 4; run `labkeeper cluster level raise`")
@@ -121,7 +136,9 @@ class RunRows(JournaledRun):
                 self._buffer = self._take_over_rows() if self._is_resumed else RowBuffer()
             except LabError as error:
                 self._has_lost_rows = True
-                self._fail(f"the rows that were recorded before the takeover are not available: {error}")
+                self._fail(
+                    f"the rows that were recorded before the takeover are not available: {error}"
+                )
                 self._check_stop()
         return None if self._has_lost_rows else self._buffer
 
@@ -131,7 +148,10 @@ class RunRows(JournaledRun):
         def read() -> Plan[Message]:
             found = yield from read_rows(self._lab._session, self.record.id, limit=0)
             if found.row_count < needed:
-                raise Unreachable(f"the nodes that respond have {found.row_count} of {needed} rows", remedy="Start the other nodes.")
+                raise Unreachable(
+                    f"the nodes that respond have {found.row_count} of {needed} rows",
+                    remedy="Start the other nodes.",
+                )
             return found
 
         found = self._persist(read)
@@ -141,11 +161,15 @@ class RunRows(JournaledRun):
         self._append(RowBatch(found.row_count, found.row_count, [], found.position, 0))
         if found.position:
             self._stored = tuple(json.loads(found.position))
-        self._unjournaled_rows = found.row_count - self._journaled_rows([step for step in self.journal.steps if step.kind in NAMED + WAITS])
+        self._unjournaled_rows = found.row_count - self._journaled_rows(
+            [step for step in self.journal.steps if step.kind in NAMED + WAITS]
+        )
         return RowBuffer(found.row_count, found.columns)
 
     def _append(self, batch: RowBatch) -> None:
-        self._persist(lambda: append_rows(self._lab._session, self.record.id, self._rows_attempt, batch))
+        self._persist(
+            lambda: append_rows(self._lab._session, self.record.id, self._rows_attempt, batch)
+        )
 
     def _persist(self, plan: Callable[[], Plan[T]]) -> T:
         """Retries a plan. A stop ends the retries, because the cleanup must not wait for them."""
@@ -154,7 +178,11 @@ class RunRows(JournaledRun):
             try:
                 return self._lab._execute(plan())
             except (InDoubt, Unreachable):
-                if self._lab._monotonic() >= deadline or self._cleanup_deadline is not None or not self._program.running:
+                if (
+                    self._lab._monotonic() >= deadline
+                    or self._cleanup_deadline is not None
+                    or not self._program.running
+                ):
                     raise
             self._lab._pause(POLL_EVERY_S)
 
@@ -185,7 +213,9 @@ class RunRows(JournaledRun):
 
     def _wait(self, kind: str, name: str, wait: float | None) -> Step:
         step = super()._wait(kind, name, wait)
-        if threading.get_ident() == self._tasks.main.thread and (kind != "sleep" or not _call_stack.is_polling(self._outermost)):
+        if threading.get_ident() == self._tasks.main.thread and (
+            kind != "sleep" or not _call_stack.is_polling(self._outermost)
+        ):
             self._begin_step()
         return step
 

@@ -35,29 +35,47 @@ class RunSteps(JournaledRun):
                 self._leave_journal(task)
         return decode_result(step.result)
 
-    def until(self, tag: str, condition: Condition, lasting: Duration, timeout: Duration | None) -> Any:
+    def until(
+        self, tag: str, condition: Condition, lasting: Duration, timeout: Duration | None
+    ) -> Any:
         self.activity = self._tasks.current().activity = f"waiting for {tag}"
         lasting_s = hold_seconds(lasting, timeout)
         step = self._wait("until", tag, None if timeout is None else seconds(timeout))
         limits = ", ".join(f"{name}={float(limit)!r}" for name, limit in condition._limits.items())
-        if (recorded := step.replay.setdefault("limits", limits)) != limits and not step.is_finished and self.journal.code == self._code:
+        if (
+            (recorded := step.replay.setdefault("limits", limits)) != limits
+            and not step.is_finished
+            and self.journal.code == self._code
+        ):
             self._diverge(f"{_label(step)} has {limits}", recorded)
         if step.is_finished:
             self._raise_if_failed(step)
             return json.loads(step.result)
-        first_reading_deadline = self._lab._monotonic() + _FIRST_READING_S if step.number >= 0 else -math.inf
+        first_reading_deadline = (
+            self._lab._monotonic() + _FIRST_READING_S if step.number >= 0 else -math.inf
+        )
         device, is_same_code = self._program._hello.device, self.journal.code == self._code
         with (
             self._executing(step),
-            contextlib.closing(JournaledHold(self._lab, self.journal, step, lasting_s, device, tag, is_same_code=is_same_code)) as hold,
+            contextlib.closing(
+                JournaledHold(
+                    self._lab, self.journal, step, lasting_s, device, tag, is_same_code=is_same_code
+                )
+            ) as hold,
         ):
             while True:
                 reading = retry(partial(self._lab.read, tag), self._pause)
                 if hold.update(reading, is_met := condition.is_met_by(reading)):
                     break
-                left = max(self._time_left(step), 0 if reading.is_good else first_reading_deadline - self._lab._monotonic())
+                left = max(
+                    self._time_left(step),
+                    0 if reading.is_good else first_reading_deadline - self._lab._monotonic(),
+                )
                 if left <= 0:
-                    raise TimeoutError(f"after {timeout}, {reading}" + (f"; the condition has not held for {lasting}" if is_met else ""))
+                    raise TimeoutError(
+                        f"after {timeout}, {reading}"
+                        + (f"; the condition has not held for {lasting}" if is_met else "")
+                    )
                 self._check_waiting()
                 self._lab._pause_between_polls(left)
             step.result = encode_result(reading.value)
@@ -70,19 +88,24 @@ class RunSteps(JournaledRun):
             self._sleep(step)
 
     def read_kept(self, name: str, current: Value) -> Value:
-        """Returns a kept tag's value for the calling thread. Getters and actions see the current value."""
+        """Returns a kept tag's value for the calling thread. Getters and actions see the current
+        value.
+        """
         if self._tasks.legacy and threading.get_ident() == self._tasks.main.thread:
             self._tasks.legacy.read_kept(name)
         return self._kept.get(name, current) if self._tasks.is_in_run() else current
 
     def assign_kept(self, name: str, value: Value, store: Callable[[Value], None]) -> None:
-        """Journals an assignment to a kept tag, and calls `store`. A replay assigns the journal's value, and only within the run."""
+        """Journals an assignment to a kept tag, and calls `store`. A replay assigns the journal's
+        value, and only within the run.
+        """
         task, legacy = self._tasks.main, self._tasks.legacy
         if legacy and legacy.assign_kept(name, json.dumps(value)):
             vars(self._program)[name] = value
             return
         if not legacy and (stored := task.replay.assignment(name)):
-            # An assignment is journaled before it is made, so the last one may not have taken effect.
+            # An assignment is journaled before it is made, so the last one may not have taken
+            # effect.
             if stored is task.replay.steps[-1]:
                 store(self._kept[name])
             return

@@ -1,4 +1,6 @@
-"""The plans that start, queue, search and edit runs, and their result types. A plan is a generator that yields I/O steps (see `_core`)."""
+"""The plans that start, queue, search and edit runs, and their result types. A plan is a generator
+that yields I/O steps (see `_core`).
+"""
 
 import math
 import warnings
@@ -16,7 +18,8 @@ from .errors import InDoubt, LabError, NoMatchWarning, Rejected
 
 # A client's run fails after ten times this long without a report.
 REPORT_EVERY_S = 30.0
-# How often a wait reads the record. A shorter interval would not show, because a program takes a second to begin its next run.
+# How often a wait reads the record. A shorter interval would not show, because a program takes a
+# second to begin its next run.
 _POLL_EVERY_S = 0.1
 # The largest page that a node returns, and the most runs that it deletes at once.
 _PAGE_SIZE, _DELETED_MAX = 10_000, 1_000
@@ -25,14 +28,18 @@ _RUN_STATE_CONFLICT, _RUN_NOT_DONE = "LAB3073", "LAB3074"
 
 @dataclass(frozen=True)
 class RunRecord:
-    """The record of a run, as it was when it was read. `pandas.DataFrame(lab.runs())` has a row for each."""
+    """The record of a run, as it was when it was read. `pandas.DataFrame(lab.runs())` has a row for
+    each.
+    """
 
     id: int
     program: str
     """SEGMENT/DEVICE; empty for a run that a client executes itself."""
     label: str
     state: str
-    """queued, starting or running; then done, failed or stopped, or cancelled if the run never began."""
+    """queued, starting or running; then done, failed or stopped, or cancelled if the run never
+    began.
+    """
     parameters: dict[str, Value] = field(hash=False)
     """Until the run begins, only those that the user has given."""
     units: dict[str, str] = field(repr=False, hash=False)
@@ -96,23 +103,42 @@ def start_run(
 
     Args:
         program: "SEGMENT/DEVICE".
-        parameters: Values of the program's kept tags, for this run only. The others take the values that their tags have at its start.
+        parameters: Values of the program's kept tags, for this run only. The others take the values
+            that their tags have at its start.
         label: A name for the run, such as the name of the sample.
-        queue: Lets the run wait if the program is busy or its queue is paused. Otherwise a busy program raises `Rejected`.
-        key: An idempotency key. A repeated call with the same key and arguments returns the first call's run.
+        queue: Lets the run wait if the program is busy or its queue is paused. Otherwise a busy
+            program raises `Rejected`.
+        key: An idempotency key. A repeated call with the same key and arguments returns the first
+            call's run.
         reason: The reason, for the audit log.
 
     Examples:
         >>> def anneal(sample: str, top: float) -> int:
-        ...     return lab.start_run("furnace/anneal", {"top": top}, label=sample, queue=True, key=f"anneal/{sample}").id
+        ...     return lab.start_run(
+        ...         "furnace/anneal", {"top": top}, label=sample, queue=True, key=f"anneal/{sample}"
+        ...     ).id
     """
     if not program:
-        raise ValueError('name the program, such as "furnace/anneal"; for a run of this script, use record_run')
-    fields = {"program": program, "label": label, "parameters": parameters_to_wire(parameters), "queue": queue, "reason": reason}
+        raise ValueError(
+            'name the program, such as "furnace/anneal"; for a run of this script, use record_run'
+        )
+    fields = {
+        "program": program,
+        "label": label,
+        "parameters": parameters_to_wire(parameters),
+        "queue": queue,
+        "reason": reason,
+    }
     try:
-        return record_from_wire((yield from write(session, "StartRun", request_id=make_id(key), **fields)).run)
+        return record_from_wire(
+            (yield from write(session, "StartRun", request_id=make_id(key), **fields)).run
+        )
     except InDoubt as error:
-        remedy = "Repeat the call with the same key." if key else "Look for the run with `lab.runs()` before you start it again."
+        remedy = (
+            "Repeat the call with the same key."
+            if key
+            else "Look for the run with `lab.runs()` before you start it again."
+        )
         raise InDoubt(error.message, error.code, remedy) from None
 
 
@@ -129,22 +155,30 @@ def get_run(session: Session, run: RunRecord | int) -> Plan[RunRecord]:
     return record_from_wire((yield from read_record(session, run)))
 
 
-def wait_run(session: Session, run: RunRecord | int, timeout: Duration | None = None, *, check: bool = True) -> Plan[RunRecord]:
-    """Waits until a run has ended, and returns its record. It warns if the run waits in a paused queue.
+def wait_run(
+    session: Session, run: RunRecord | int, timeout: Duration | None = None, *, check: bool = True
+) -> Plan[RunRecord]:
+    """Waits until a run has ended, and returns its record. It warns if the run waits in a paused
+    queue.
 
     Args:
         run: The run or its id.
-        timeout: `TimeoutError` is raised after this time, and the run continues. By default, the wait has no limit.
+        timeout: `TimeoutError` is raised after this time, and the run continues. By default, the
+            wait has no limit.
         check: Raises `RunNotDone` unless the run ends as done.
 
     Examples:
         >>> def anneal(top: float) -> str:
-        ...     return lab.wait_run(lab.start_run("furnace/anneal", {"top": top}), "12h", check=False).state
+        ...     return lab.wait_run(
+        ...         lab.start_run("furnace/anneal", {"top": top}), "12h", check=False
+        ...     ).state
     """
     id, clock, pause_cause = run_id_of(run), session.nodes.clock, ""
     deadline = math.inf if timeout is None else clock.monotonic() + seconds(timeout)
     try:
-        while not (found := (yield from session.read_local("RunRecordService/GetRunRecord", id=id)).run).HasField("ended_unix_ns"):
+        while not (
+            found := (yield from session.read_local("RunRecordService/GetRunRecord", id=id)).run
+        ).HasField("ended_unix_ns"):
             if clock.monotonic() >= deadline:
                 paused = found.pause_cause and f", and its queue is paused: {found.pause_cause}"
                 raise TimeoutError(f"after {timeout}, run {id} is still {found.state}{paused}")
@@ -155,21 +189,30 @@ def wait_run(session: Session, run: RunRecord | int, timeout: Duration | None = 
         raise
     if check and found.state != "done":
         cause = found.message and f": {found.message.removesuffix('.')}"
-        error = RunNotDone(f"run {id} has ended as {found.state}{cause}", _RUN_NOT_DONE, "Check its devices.")
+        error = RunNotDone(
+            f"run {id} has ended as {found.state}{cause}", _RUN_NOT_DONE, "Check its devices."
+        )
         error.run = record_from_wire(found)
         raise error
     return record_from_wire(found)
 
 
 def warn_if_paused(record: Message, known_cause: str) -> str:
-    """Warns once for each pause of a waiting run's queue. Returns the known cause for the next call."""
+    """Warns once for each pause of a waiting run's queue. Returns the known cause for the next
+    call.
+    """
     if record.pause_cause not in ("", known_cause):
-        warnings.warn(f"run {record.id} waits until its queue is resumed: {record.pause_cause}", QueuePausedWarning, stacklevel=1)
+        warnings.warn(
+            f"run {record.id} waits until its queue is resumed: {record.pause_cause}",
+            QueuePausedWarning,
+            stacklevel=1,
+        )
     return str(record.pause_cause)
 
 
 def stop_run(session: Session, run: RunRecord | int, *, reason: str = "") -> Plan[RunRecord]:
-    """Cancels a queued run, or stops one that has started. It does not wait for a program's cleanup.
+    """Cancels a queued run, or stops one that has started. It does not wait for a program's
+    cleanup.
 
     Args:
         run: The run or its id. A run that has ended does not change.
@@ -180,7 +223,9 @@ def stop_run(session: Session, run: RunRecord | int, *, reason: str = "") -> Pla
         ...     for run in lab.run_queue("furnace/anneal").waiting:
         ...         lab.stop_run(run, reason="wrong recipe")
     """
-    return record_from_wire((yield from write(session, "StopRun", id=run_id_of(run), reason=reason)).run)
+    return record_from_wire(
+        (yield from write(session, "StopRun", id=run_id_of(run), reason=reason)).run
+    )
 
 
 def edit_run(
@@ -207,8 +252,19 @@ def edit_run(
     """
     if position is not None and position < 1:
         raise ValueError(f"position={position}: the next run has position 1")
-    fields = {"label": label, "parameters": parameters_to_wire(parameters), "position": position, "reason": reason}
-    return record_from_wire((yield from write(session, "EditRun", id=run_id_of(run), request_id=make_id(None), **fields)).run)
+    fields = {
+        "label": label,
+        "parameters": parameters_to_wire(parameters),
+        "position": position,
+        "reason": reason,
+    }
+    return record_from_wire(
+        (
+            yield from write(
+                session, "EditRun", id=run_id_of(run), request_id=make_id(None), **fields
+            )
+        ).run
+    )
 
 
 def runs(
@@ -227,13 +283,14 @@ def runs(
     """Returns the runs that meet every given condition, newest first.
 
     Args:
-        search: Words that must all occur in the label, the program, the user, the reason, the message or a parameter. Case is ignored.
+        search: Words that must all occur in the label, the program, the user, the reason, the
+            message or a parameter. Case is ignored.
         program: "SEGMENT/DEVICE".
         label: The exact label.
         state: The state, such as "done".
         user: The user's name.
-        where: Conditions on parameters, such as "top>=300", or a dict of the values that they must have. A name that no run has
-            gives a `NoMatchWarning`.
+        where: Conditions on parameters, such as "top>=300", or a dict of the values that they must
+            have. A name that no run has gives a `NoMatchWarning`.
         start: The earliest time of the request, such as "-7d".
         end: The run must have been requested before this time.
         limit: The maximum number of runs. By default, all are returned.
@@ -250,7 +307,9 @@ def runs(
     request["conditions"] = [where] if isinstance(where, str) else list(where)
     found: list[RunRecord] = []
     while (size := _PAGE_SIZE if limit is None else min(limit - len(found), _PAGE_SIZE)) > 0:
-        page = yield from session.call("RunRecordService/ListRuns", limit=size, linearizable=True, **request)
+        page = yield from session.call(
+            "RunRecordService/ListRuns", limit=size, linearizable=True, **request
+        )
         found += map(record_from_wire, page.runs)
         if page.warning:
             warnings.warn(page.warning, NoMatchWarning, stacklevel=1)
@@ -272,7 +331,9 @@ def run_queue(session: Session, program: str) -> Plan[RunQueue]:
     """
     if not program:
         raise ValueError('name the program, such as "furnace/anneal"')
-    [info] = (yield from session.call("RunRecordService/ListPrograms", program=program, linearizable=True)).programs
+    [info] = (
+        yield from session.call("RunRecordService/ListPrograms", program=program, linearizable=True)
+    ).programs
     current = record_from_wire(info.current) if info.HasField("current") else None
     return RunQueue(current, tuple(map(record_from_wire, info.queue)), info.pause_cause)
 
@@ -288,11 +349,19 @@ def pause_queue(session: Session, program: str, *, reason: str = "") -> Plan[Non
         >>> def before_refill() -> None:
         ...     lab.pause_queue("furnace/anneal", reason="changing the argon bottle")
     """
-    yield from write(session, "SetQueuePaused", program=program, paused=True, request_id=make_id(None), reason=reason)
+    yield from write(
+        session,
+        "SetQueuePaused",
+        program=program,
+        paused=True,
+        request_id=make_id(None),
+        reason=reason,
+    )
 
 
 def resume_queue(session: Session, program: str, *, reason: str = "") -> Plan[None]:
-    """Lets a program's queued runs start again. It raises `Rejected` if the next run is refused, which pauses the queue again.
+    """Lets a program's queued runs start again. It raises `Rejected` if the next run is refused,
+    which pauses the queue again.
 
     Args:
         program: "SEGMENT/DEVICE".
@@ -302,13 +371,19 @@ def resume_queue(session: Session, program: str, *, reason: str = "") -> Plan[No
         >>> def after_refill() -> None:
         ...     lab.resume_queue("furnace/anneal")
     """
-    response = yield from write(session, "SetQueuePaused", program=program, request_id=make_id(None), reason=reason)
+    response = yield from write(
+        session, "SetQueuePaused", program=program, request_id=make_id(None), reason=reason
+    )
     if response.pause_cause:
         remedy = "Remove the cause, or edit or cancel that run."
-        raise Rejected(f"the queue has paused again: {response.pause_cause}", _RUN_STATE_CONFLICT, remedy)
+        raise Rejected(
+            f"the queue has paused again: {response.pause_cause}", _RUN_STATE_CONFLICT, remedy
+        )
 
 
-def delete_runs(session: Session, runs: Iterable[RunRecord | int], *, reason: str = "") -> Plan[None]:
+def delete_runs(
+    session: Session, runs: Iterable[RunRecord | int], *, reason: str = ""
+) -> Plan[None]:
     """Permanently deletes finished runs, with their rows, settings and steps.
 
     Args:
@@ -320,20 +395,35 @@ def delete_runs(session: Session, runs: Iterable[RunRecord | int], *, reason: st
     """
     ids = [run_id_of(run) for run in runs]
     for first in range(0, len(ids), _DELETED_MAX):
-        yield from write(session, "DeleteRuns", ids=ids[first : first + _DELETED_MAX], reason=reason)
+        yield from write(
+            session, "DeleteRuns", ids=ids[first : first + _DELETED_MAX], reason=reason
+        )
 
 
 def report_run(session: Session, run: RunRecord | int, **fields: Any) -> Plan[RunRecord]:
-    """Reports on a run in progress, or ends a client's run. `fields` are those of `ReportRunRequest`."""
-    return record_from_wire((yield from write(session, "ReportRun", id=run_id_of(run), **fields)).run)
+    """Reports on a run in progress, or ends a client's run. `fields` are those of
+    `ReportRunRequest`.
+    """
+    return record_from_wire(
+        (yield from write(session, "ReportRun", id=run_id_of(run), **fields)).run
+    )
 
 
 def read_record(session: Session, run: RunRecord | int) -> Plan[Message]:
-    return (yield from session.call("RunRecordService/GetRunRecord", id=run_id_of(run), linearizable=True)).run
+    return (
+        yield from session.call(
+            "RunRecordService/GetRunRecord", id=run_id_of(run), linearizable=True
+        )
+    ).run
 
 
 def write(session: Session, method: str, **fields: Any) -> Plan[Message]:
-    return session.nodes.call(f"RunRecordService/{method}", {"actor": session.actor, **fields}, session.until(), is_write=True)
+    return session.nodes.call(
+        f"RunRecordService/{method}",
+        {"actor": session.actor, **fields},
+        session.until(),
+        is_write=True,
+    )
 
 
 def parameters_to_wire(parameters: Mapping[str, Value] | None) -> list[dict[str, Any]]:

@@ -1,4 +1,6 @@
-"""The plans that list, read, save and delete screens, and their result types. A plan is a generator that yields I/O steps (see `_core`)."""
+"""The plans that list, read, save and delete screens, and their result types. A plan is a generator
+that yields I/O steps (see `_core`).
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -47,14 +49,17 @@ def screens(session: Session) -> Plan[dict[str, ScreenRevision]]:
         >>> lab.screens()["pumpdown"].revision
         1
     """
-    response = yield from session.call("DocumentService/ListDocuments", kind="screen", linearizable=True)
+    response = yield from session.call(
+        "DocumentService/ListDocuments", kind="screen", linearizable=True
+    )
     return {name: _revision(response.documents[name]) for name in sorted(response.documents)}
 
 
 def screen(session: Session, name: str, *, revision: int | None = None) -> Plan[Screen]:
     """Returns the current or an earlier revision of a screen with its images.
 
-    Raises `Rejected` if the site has no such screen or revision, and `LookupError` if that revision deleted the screen.
+    Raises `Rejected` if the site has no such screen or revision, and `LookupError` if that revision
+    deleted the screen.
 
     Args:
         name: The screen's name.
@@ -64,9 +69,18 @@ def screen(session: Session, name: str, *, revision: int | None = None) -> Plan[
         >>> "Pump-down" in lab.screen("pumpdown").text
         True
     """
-    response = yield from session.call("DocumentService/GetDocument", kind="screen", name=name, revision=revision, linearizable=True)
+    response = yield from session.call(
+        "DocumentService/GetDocument",
+        kind="screen",
+        name=name,
+        revision=revision,
+        linearizable=True,
+    )
     if response.revision.deleted:
-        raise LookupError(f"revision {response.revision.revision} deleted the screen {name}: choose another from screen_revisions()")
+        raise LookupError(
+            f"revision {response.revision.revision} deleted the screen {name}: choose another from "
+            "screen_revisions()"
+        )
     images = {}
     for file, digest in sorted(response.images.items()):
         images[file] = (yield from session.call("ScreenService/GetImage", hash=digest)).data
@@ -83,7 +97,9 @@ def screen_revisions(session: Session, name: str) -> Plan[list[ScreenRevision]]:
         >>> [revision.revision for revision in lab.screen_revisions("pumpdown")]
         [1]
     """
-    response = yield from session.call("DocumentService/GetDocument", kind="screen", name=name, linearizable=True)
+    response = yield from session.call(
+        "DocumentService/GetDocument", kind="screen", name=name, linearizable=True
+    )
     return [_revision(revision) for revision in response.revisions]
 
 
@@ -102,9 +118,10 @@ def save_screen(
     Args:
         name: The screen's name.
         text: The screen as TOML.
-        images: The images by file name. An SVG image can be a string. A missing image is taken from the current revision.
-        expected_revision: The revision that was edited: 0 for a new screen, or None to replace any revision. If another revision is
-            current, the call raises `Rejected` with its author.
+        images: The images by file name. An SVG image can be a string. A missing image is taken from
+            the current revision.
+        expected_revision: The revision that was edited: 0 for a new screen, or None to replace any
+            revision. If another revision is current, the call raises `Rejected` with its author.
         reason: The reason for the audit log.
         key: An idempotency key.
 
@@ -113,16 +130,33 @@ def save_screen(
         >>> lab.save_screen("water", text).revision
         1
     """
-    files = {file: data.encode() if isinstance(data, str) else data for file, data in (images or {}).items()}
-    fields = {"name": name, "text": text, "images": files, "expected_revision": expected_revision, "reason": reason}
-    # The images travel to a node, to the leader, and to the followers. Timeouts allow for links of 1 Mbit/s.
+    files = {
+        file: data.encode() if isinstance(data, str) else data
+        for file, data in (images or {}).items()
+    }
+    fields = {
+        "name": name,
+        "text": text,
+        "images": files,
+        "expected_revision": expected_revision,
+        "reason": reason,
+    }
+    # The images travel to a node, to the leader, and to the followers. Timeouts allow for links of
+    # 1 Mbit/s.
     waits = 3 * sum(map(len, files.values())) / 125_000
-    response = yield from session.mutate("DocumentService/SaveDocument", waits=waits, id=make_id(key), kind="screen", **fields)
+    response = yield from session.mutate(
+        "DocumentService/SaveDocument", waits=waits, id=make_id(key), kind="screen", **fields
+    )
     return SavedScreen(response.revision, tuple(response.warnings))
 
 
 def delete_screen(
-    session: Session, name: str, *, expected_revision: int | None = None, reason: str = "", key: str | None = None
+    session: Session,
+    name: str,
+    *,
+    expected_revision: int | None = None,
+    reason: str = "",
+    key: str | None = None,
 ) -> Plan[None]:
     """Deletes a screen. Its earlier revisions stay available.
 
@@ -137,9 +171,16 @@ def delete_screen(
         >>> lab.delete_screen("trial", expected_revision=saved.revision)
     """
     yield from session.mutate(
-        "DocumentService/DeleteDocument", id=make_id(key), kind="screen", name=name, expected_revision=expected_revision, reason=reason
+        "DocumentService/DeleteDocument",
+        id=make_id(key),
+        kind="screen",
+        name=name,
+        expected_revision=expected_revision,
+        reason=reason,
     )
 
 
 def _revision(revision: Message) -> ScreenRevision:
-    return ScreenRevision(revision.revision, revision.author, from_ns(revision.time_unix_ns), revision.deleted)
+    return ScreenRevision(
+        revision.revision, revision.author, from_ns(revision.time_unix_ns), revision.deleted
+    )

@@ -1,4 +1,6 @@
-"""Plans for an interactive select-before-operate, including the countersignature. `_core` explains plans."""
+"""Plans for an interactive select-before-operate, including the countersignature. `_core` explains
+plans.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,8 @@ from ._time import from_ms
 from ._wire import Value, from_value, to_value
 from .errors import Rejected
 
-# How long a node may take to check a password. The hash is slow on purpose, and a retry would count as another login attempt.
+# How long a node may take to check a password. The hash is slow on purpose, and a retry would count
+# as another login attempt.
 LOGIN_S = 10.0
 
 
@@ -33,28 +36,59 @@ def select_if_required(session: Session, tag: str, value: Value | None) -> Plan[
     if not spec.HasField("select_ms") or (value is not None and value == from_value(spec.safe)):
         return None
     key, wire_value = make_id(None), None if value is None else to_value(value)
-    response = yield from session.mutate("CommandService/SelectTag", id=make_id(key), tag=tag, value=wire_value, client=session.client)
-    return Selection(tag, from_value(response.value), key, from_ms(response.until_unix_ms), response.needs_countersignature)
+    response = yield from session.mutate(
+        "CommandService/SelectTag",
+        id=make_id(key),
+        tag=tag,
+        value=wire_value,
+        client=session.client,
+    )
+    return Selection(
+        tag,
+        from_value(response.value),
+        key,
+        from_ms(response.until_unix_ms),
+        response.needs_countersignature,
+    )
 
 
 def deselect(session: Session, selection: Selection) -> Plan[None]:
-    yield from session.mutate("CommandService/DeselectTag", id=make_id(selection.key), tag=selection.tag)
+    yield from session.mutate(
+        "CommandService/DeselectTag", id=make_id(selection.key), tag=selection.tag
+    )
 
 
 def countersigner(session: Session, selection: Selection) -> Plan[str]:
-    """Returns the user who has countersigned, or an empty string. Raises `Rejected` if the selection has become invalid."""
-    current = (yield from session.call("InterlockService/ExplainTag", tag=selection.tag, actor=session.actor)).selection
+    """Returns the user who has countersigned, or an empty string. Raises `Rejected` if the
+    selection has become invalid.
+    """
+    current = (
+        yield from session.call(
+            "InterlockService/ExplainTag", tag=selection.tag, actor=session.actor
+        )
+    ).selection
     if current.id != make_id(selection.key):
-        raise Rejected("the selection has expired, or the site has a new leader", "LAB3028", "Cancel, and select the tag again.")
+        raise Rejected(
+            "the selection has expired, or the site has a new leader",
+            "LAB3028",
+            "Cancel, and select the tag again.",
+        )
     return str(current.countersigned_by)
 
 
 def log_in(session: Session, name: str, password: str) -> Plan[str]:
     """Returns the token of a new login session."""
-    response = yield from session.nodes.call("AccessService/Login", {"name": name, "password": password}, session.until(), waits=LOGIN_S)
+    response = yield from session.nodes.call(
+        "AccessService/Login", {"name": name, "password": password}, session.until(), waits=LOGIN_S
+    )
     return str(response.token)
 
 
 def countersign(session: Session, selection: Selection) -> Plan[None]:
     value = None if selection.value is None else to_value(selection.value)
-    yield from session.call("CommandService/CountersignSelection", id=make_id(selection.key), tag=selection.tag, value=value)
+    yield from session.call(
+        "CommandService/CountersignSelection",
+        id=make_id(selection.key),
+        tag=selection.tag,
+        value=value,
+    )

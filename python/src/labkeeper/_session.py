@@ -1,4 +1,6 @@
-"""The state that all plans of one client share. A plan is a generator that yields I/O steps (see `_core`)."""
+"""The state that all plans of one client share. A plan is a generator that yields I/O steps (see
+`_core`).
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,8 @@ from .types import Via
 if TYPE_CHECKING:
     from ._control import ControlLock
 
-# The UUIDv5 namespace of idempotency keys. It must never change, because all versions of the package must derive the same id from a key.
+# The UUIDv5 namespace of idempotency keys. It must never change, because all versions of the
+# package must derive the same id from a key.
 _KEY_NAMESPACE = "7c0c7a1e-5b0e-4d53-9a55-6c61626b6565"
 
 
@@ -41,10 +44,14 @@ class Session:
         self._recent_deadlines: deque[tuple[str, int]] = deque(maxlen=64)
 
     def until(self, timeout: Duration | None = None) -> float:
-        return self.nodes.clock.monotonic() + (self.timeout if timeout is None else seconds(timeout))
+        return self.nodes.clock.monotonic() + (
+            self.timeout if timeout is None else seconds(timeout)
+        )
 
     def unique_deadline_ms(self, id: str, deadline_ms: int) -> int:
-        """Returns the deadline, or a slightly earlier one if a recent call used it with this id. It identifies the call in a response."""
+        """Returns the deadline, or a slightly earlier one if a recent call used it with this id. It
+        identifies the call in a response.
+        """
         while (id, deadline_ms) in self._recent_deadlines:
             deadline_ms -= 1
         self._recent_deadlines.append((id, deadline_ms))
@@ -61,7 +68,13 @@ class Session:
 
     def mutate(self, method: str, *, waits: float = 0.0, **fields: Any) -> Plan[Message]:
         """Makes a call that changes state. Its request id makes retries at any node idempotent."""
-        return self.nodes.call(method, {"id": make_id(None), "actor": self.actor, **fields}, self.until(), waits=waits, is_write=True)
+        return self.nodes.call(
+            method,
+            {"id": make_id(None), "actor": self.actor, **fields},
+            self.until(),
+            waits=waits,
+            is_write=True,
+        )
 
 
 def make_id(key: str | None) -> str:
@@ -71,5 +84,8 @@ def make_id(key: str | None) -> str:
     if key is None:
         return str(uuid.uuid4())
     if not isinstance(key, str) or not key:
-        raise ValueError(f"key={key!r}: a key must be a string that identifies one operation, such as 'scan-7/point-12'")
+        raise ValueError(
+            f"key={key!r}: a key must be a string that identifies one operation, such as "
+            "'scan-7/point-12'"
+        )
     return str(uuid.uuid5(uuid.UUID(_KEY_NAMESPACE), key))

@@ -1,4 +1,6 @@
-"""The plan for one point of a sweep. Quickly verified setpoints take one request, and slow ones are followed as in `set`."""
+"""The plan for one point of a sweep. Quickly verified setpoints take one request, and slow ones are
+followed as in `set`.
+"""
 
 from __future__ import annotations
 
@@ -20,23 +22,34 @@ _METHOD = "TagService/SetAndMeasure"
 
 
 def set_and_measure(
-    session: Session, setpoints: Mapping[Any, Any], tags: _tags.Tags, *, reason: str = "", timeout: Duration | None = None
+    session: Session,
+    setpoints: Mapping[Any, Any],
+    tags: _tags.Tags,
+    *,
+    reason: str = "",
+    timeout: Duration | None = None,
 ) -> Plan[Any]:
     """Sets up to 100 tags, waits until all are verified, and returns what `measure(tags)` returns.
 
-    The setpoints are separate commands, and are written in any order. If one fails, nothing is measured, and its error is raised as by
-    `set`. The others can still take effect, and the error's message gives their states. In that case, `PartlyWritten` replaces an error
-    that would mean that nothing was written.
+    The setpoints are separate commands, and are written in any order. If one fails, nothing is
+    measured, and its error is raised as by `set`. The others can still take effect, and the error's
+    message gives their states. In that case, `PartlyWritten` replaces an error that would mean that
+    nothing was written.
 
     Args:
         setpoints: The value for each tag.
         tags: The tag, glob or list to measure.
         reason: The reason for the audit log.
-        timeout: Limits the wait for the setpoints as in `set`, and then the measurement as in `measure`.
+        timeout: Limits the wait for the setpoints as in `set`, and then the measurement as in
+            `measure`.
 
     Examples:
         >>> for volts in (1, 2):
-        ...     print(lab.set_and_measure({"furnace/psu-1/voltage_setpoint": volts}, "furnace/psu-1/voltage"))
+        ...     print(
+        ...         lab.set_and_measure(
+        ...             {"furnace/psu-1/voltage_setpoint": volts}, "furnace/psu-1/voltage"
+        ...         )
+        ...     )
         furnace/psu-1/voltage = 1 V
         furnace/psu-1/voltage = 2 V
     """
@@ -52,15 +65,29 @@ def set_and_measure(
             yield from _verify(session, response.commands, until, follows_ramp=timeout is None)
     except InDoubt as error:
         first = requests[0]
-        error.command = Outcome(first["id"], first["tag"], _wire.from_value(first["value"]), "in_doubt", error=error, _via=session.via)
-        error.remedy = f"Once the site is reachable, call lab.command(id) for each of {[request['id'] for request in requests]}."
+        error.command = Outcome(
+            first["id"],
+            first["tag"],
+            _wire.from_value(first["value"]),
+            "in_doubt",
+            error=error,
+            _via=session.via,
+        )
+        error.remedy = (
+            "Once the site is reachable, call lab.command(id) for each of "
+            f"{[request['id'] for request in requests]}."
+        )
         raise
     except BaseException as interrupt:
         for request in requests:
             _explain_interrupt(interrupt, request["tag"], request["id"], may_ramp=True)
         raise
     try:
-        return (yield from _readings(session, tags if isinstance(tags, str) else globs, response, measure_s))
+        return (
+            yield from _readings(
+                session, tags if isinstance(tags, str) else globs, response, measure_s
+            )
+        )
     except LabError as error:
         error.message += "; all setpoints have taken effect"
         raise_after_write(error)
@@ -75,9 +102,16 @@ def raise_after_write(error: LabError) -> NoReturn:
     raise partial from error
 
 
-def _setpoint(session: Session, tag: str, value: Any, reason: str, until: float) -> Plan[dict[str, Any]]:
+def _setpoint(
+    session: Session, tag: str, value: Any, reason: str, until: float
+) -> Plan[dict[str, Any]]:
     """Returns the fields of a `SetSetpointRequest`."""
-    fields: dict[str, Any] = {"id": make_id(None), "tag": tag, "actor": session.actor, "reason": reason}
+    fields: dict[str, Any] = {
+        "id": make_id(None),
+        "tag": tag,
+        "actor": session.actor,
+        "reason": reason,
+    }
     if hasattr(value, "m_as"):
         fields["unit"] = (yield from _tags.read(session, tag)).unit
         value = _magnitude(value, tag, fields["unit"])
@@ -88,25 +122,51 @@ def _setpoint(session: Session, tag: str, value: Any, reason: str, until: float)
     return fields
 
 
-def _request(session: Session, setpoints: list[dict[str, Any]], globs: list[str], measure_s: float, until: float) -> Plan[Message]:
+def _request(
+    session: Session,
+    setpoints: list[dict[str, Any]],
+    globs: list[str],
+    measure_s: float,
+    until: float,
+) -> Plan[Message]:
     # A wait of 0 would mean the node's default.
     measure_ms = max(1, round(min(measure_s, WAIT_MAX_S) * 1e3))
-    measure = {"selectors": globs, "wait_ms_max": measure_ms} if len(globs) <= _tags.SELECTORS_MAX else None
-    request = _wire.encode(_METHOD, {"setpoints": setpoints, "wait_ms_max": min(WAIT_MS, measure_ms), "measure": measure})
+    measure = (
+        {"selectors": globs, "wait_ms_max": measure_ms}
+        if len(globs) <= _tags.SELECTORS_MAX
+        else None
+    )
+    request = _wire.encode(
+        _METHOD,
+        {"setpoints": setpoints, "wait_ms_max": min(WAIT_MS, measure_ms), "measure": measure},
+    )
 
     def attempt(endpoint: str, attempt_timeout: float) -> Plan[Message]:
         yield OpenStream(endpoint, _METHOD, request, attempt_timeout)
         try:
-            return (yield from await_response(session, _METHOD, endpoint, attempt_timeout, session.until((WAIT_MS + measure_ms) / 1e3)))
+            return (
+                yield from await_response(
+                    session,
+                    _METHOD,
+                    endpoint,
+                    attempt_timeout,
+                    session.until((WAIT_MS + measure_ms) / 1e3),
+                )
+            )
         except Refusal as refusal:
             if refusal.status == _UNIMPLEMENTED:
-                raise TransportError("set_and_measure needs version 0.4; upgrade the node, or call set and measure", sent=False) from None
+                raise TransportError(
+                    "set_and_measure needs version 0.4; upgrade the node, or call set and measure",
+                    sent=False,
+                ) from None
             raise
 
     return session.nodes.with_failover(attempt, until, is_write=True)
 
 
-def _verify(session: Session, statuses: list[Message], until: float, *, follows_ramp: bool) -> Plan[None]:
+def _verify(
+    session: Session, statuses: list[Message], until: float, *, follows_ramp: bool
+) -> Plan[None]:
     """Follows the commands until all have succeeded, and raises the first error."""
     outcomes = [_outcome(session, status) for status in statuses]
     _raise_if_failed(outcomes)
@@ -114,14 +174,18 @@ def _verify(session: Session, statuses: list[Message], until: float, *, follows_
         if follows_ramp:
             # The wait for an earlier ramp may have passed the deadline.
             until = max(until, session.until(GRACE_S))
-        outcomes[number] = yield from _follow(session, status, "verified", until, follows_ramp=follows_ramp)
+        outcomes[number] = yield from _follow(
+            session, status, "verified", until, follows_ramp=follows_ramp
+        )
         _raise_if_failed(outcomes)
 
 
 def _raise_if_failed(outcomes: list[Outcome]) -> None:
     for outcome in outcomes:
         if outcome.error is not None:
-            outcome.error.message += "".join(f"; {other.tag} was {other.state}" for other in outcomes if other is not outcome)
+            outcome.error.message += "".join(
+                f"; {other.tag} was {other.state}" for other in outcomes if other is not outcome
+            )
             if all(isinstance(other.error, (Rejected, Expired)) for other in outcomes):
                 raise outcome.error
             raise_after_write(outcome.error)
@@ -132,6 +196,14 @@ def _readings(session: Session, tags: _tags.Tags, response: Message, measure_s: 
     if failure.code == _OWNER_UNREACHABLE:
         measure_s -= WAIT_MAX_S
         if measure_s <= 0:
-            raise Unreachable(failure.message, failure.code, "Run `labkeeper cluster status --why`.")
-    # After another failure, a separate measurement succeeds at another node, or raises the usual error.
-    return complete(session, tags, session.until(measure_s), [response.measured] if response.HasField("measured") else [])
+            raise Unreachable(
+                failure.message, failure.code, "Run `labkeeper cluster status --why`."
+            )
+    # After another failure, a separate measurement succeeds at another node, or raises the usual
+    # error.
+    return complete(
+        session,
+        tags,
+        session.until(measure_s),
+        [response.measured] if response.HasField("measured") else [],
+    )

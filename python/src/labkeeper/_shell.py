@@ -1,4 +1,6 @@
-"""The common base of the blocking and the asyncio shell: a session and a pool of idle connections."""
+"""The common base of the blocking and the asyncio shell: a session and a pool of idle
+connections.
+"""
 
 from __future__ import annotations
 
@@ -45,11 +47,17 @@ class Shell(Generic[C]):
         timeout: Duration = TIMEOUT_DEFAULT_S,
     ) -> None:
         self._settings = Settings(endpoints, actor, token, ca)
-        self._session = Session(Nodes(self._settings.endpoints, Clock(), self._settings.find_token), self._settings.actor, timeout, self)
-        # The pool is keyed by process, so a forked child never uses its parent's connections. It needs no lock, because `list.pop` and
-        # `list.append` are atomic.
+        self._session = Session(
+            Nodes(self._settings.endpoints, Clock(), self._settings.find_token),
+            self._settings.actor,
+            timeout,
+            self,
+        )
+        # The pool is keyed by process, so a forked child never uses its parent's connections. It
+        # needs no lock, because `list.pop` and `list.append` are atomic.
         self._idle: dict[tuple[int, str], list[tuple[C, float]]] = {}
-        # The active subscriptions. This reference also keeps their asyncio tasks from being garbage-collected.
+        # The active subscriptions. This reference also keeps their asyncio tasks from being
+        # garbage-collected.
         self._subscriptions: set[SubscriptionState] = set()
         weakref.finalize(self, _close_all, self._idle)
 
@@ -79,7 +87,8 @@ class Shell(Generic[C]):
         return Ramp(tag, self._session.via)
 
     def close(self) -> None:
-        """Cancels the subscriptions of `on`, and closes the idle connections. A later call opens a new connection.
+        """Cancels the subscriptions of `on`, and closes the idle connections. A later call opens a
+        new connection.
 
         Examples:
             >>> lab.close()
@@ -95,14 +104,21 @@ class Shell(Generic[C]):
         return f"<Lab at {','.join(self.endpoints)}>"
 
     def __reduce__(self) -> tuple[Any, ...]:
-        raise TypeError("a Lab cannot be pickled, because that would copy its token: call labkeeper.connect() in the task")
+        raise TypeError(
+            "a Lab cannot be pickled, because that would copy its token: call labkeeper.connect() "
+            "in the task"
+        )
 
     def _borrow(self, endpoint: str) -> C | None:
         """Returns an idle connection, or `None` if the caller must open a new one."""
         idle = self._idle.get((os.getpid(), endpoint), [])
         while entry := _pop(idle):
             connection, since = entry
-            if time.monotonic() - since < IDLE_MAX_S and connection.codec.token == self._settings.token and connection.is_usable():
+            if (
+                time.monotonic() - since < IDLE_MAX_S
+                and connection.codec.token == self._settings.token
+                and connection.is_usable()
+            ):
                 return connection
             connection.close()
         if denial := self._settings.token_denial(endpoint):
@@ -119,15 +135,22 @@ class Shell(Generic[C]):
             connection.close()
 
 
-def with_signature_of(plan: Callable[..., Any], method: F, *, owner: str = "Lab", bound_parameters: int = 1) -> F:
+def with_signature_of(
+    plan: Callable[..., Any], method: F, *, owner: str = "Lab", bound_parameters: int = 1
+) -> F:
     """Gives a method the name, docstring and signature of its plan, for `help()` and completion.
 
     `self` replaces the first `bound_parameters` parameters of the plan.
     """
-    method.__name__, method.__qualname__, method.__doc__ = plan.__name__, f"{owner}.{plan.__name__}", plan.__doc__
+    method.__name__, method.__qualname__, method.__doc__ = (
+        plan.__name__,
+        f"{owner}.{plan.__name__}",
+        plan.__doc__,
+    )
     signature = inspect.signature(plan)
     parameters = list(signature.parameters.values())
-    # The annotation is a string such as "Plan[Outcome]". A plan that emits items returns None, which is not its method's result.
+    # The annotation is a string such as "Plan[Outcome]". A plan that emits items returns None,
+    # which is not its method's result.
     result = str(signature.return_annotation).removeprefix("Plan[").removesuffix("]")
     method.__dict__["__signature__"] = inspect.Signature(
         [inspect.Parameter("self", parameters[0].kind), *parameters[bound_parameters:]],

@@ -1,7 +1,7 @@
 """Splits the samples between two positions of a node into small batches.
 
-A node may send a whole file before its next position. The samples are split by time, because their order and their grouping into files
-differ between nodes, and change when files are merged.
+A node may send a whole file before its next position. The samples are split by time, because their
+order and their grouping into files differ between nodes, and change when files are merged.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from itertools import islice
 
 from ._wire import Message, pb
 
-# The number of samples in a batch. Samples with the same timestamp stay together, and can exceed it.
+# The number of samples in a batch. Samples with the same timestamp stay together, and can exceed
+# it.
 BATCH_SAMPLES = 10_000
 
 
@@ -38,7 +39,9 @@ class _SortedRun:
             time_ms=self.times[start:end].tobytes(),
             value=self._values[start:end].tobytes(),
             quality=self._quality[start:end],
-            text={row - start: self._text[row] for row in range(start, end) if row in self._text} if self._text else {},
+            text={row - start: self._text[row] for row in range(start, end) if row in self._text}
+            if self._text
+            else {},
             **self._fields,
         )
 
@@ -47,10 +50,13 @@ def count_until(runs: Sequence[Message], until_ms: int) -> int:
     return sum(time <= until_ms for run in runs for time in array("q", run.time_ms))
 
 
-def split(runs: Sequence[Message], after_ms: int | None) -> Iterator[tuple[list[Message], tuple[int, int] | None]]:
+def split(
+    runs: Sequence[Message], after_ms: int | None
+) -> Iterator[tuple[list[Message], tuple[int, int] | None]]:
     """Yields the samples after `after_ms` in parts.
 
-    Each part but the last has the time up to which it is complete, and the number of all samples up to that time.
+    Each part but the last has the time up to which it is complete, and the number of all samples up
+    to that time.
     """
     if after_ms is None and sum(len(run.quality) for run in runs) <= BATCH_SAMPLES:
         yield list(runs), None
@@ -58,7 +64,11 @@ def split(runs: Sequence[Message], after_ms: int | None) -> Iterator[tuple[list[
     sorted_runs = [_SortedRun(run) for run in runs]
 
     def take(until_ms: int) -> list[Message]:
-        return [run.take(until_ms) for run in sorted_runs if run.start < len(run.times) and run.times[run.start] <= until_ms]
+        return [
+            run.take(until_ms)
+            for run in sorted_runs
+            if run.start < len(run.times) and run.times[run.start] <= until_ms
+        ]
 
     if after_ms is not None:
         take(after_ms)

@@ -1,6 +1,7 @@
 """Computes a digest of the variables that a function takes from outside, without calling it.
 
-A changed digest does not prove a divergence, because a variable may only be used in a reason or a log line.
+A changed digest does not prove a divergence, because a variable may only be used in a reason or a
+log line.
 """
 
 from __future__ import annotations
@@ -23,7 +24,13 @@ from .types import Outcome, Reading
 
 # This many values take about as long as the three commits of a `once`.
 _VALUES_MAX = 10_000
-_LIBRARIES = tuple(path + os.sep for path in (os.path.dirname(__file__), *map(sysconfig.get_path, ("stdlib", "purelib", "platlib"))))
+_LIBRARIES = tuple(
+    path + os.sep
+    for path in (
+        os.path.dirname(__file__),
+        *map(sysconfig.get_path, ("stdlib", "purelib", "platlib")),
+    )
+)
 
 
 def digest_inputs(function: object) -> str:
@@ -35,8 +42,14 @@ def digest_inputs(function: object) -> str:
 
 
 def _is_library(value: object) -> bool:
-    module = value if isinstance(value, ModuleType) else sys.modules.get((value if isinstance(value, type) else type(value)).__module__)
-    return module is not None and (vars(module).get("__file__") or _LIBRARIES[0]).startswith(_LIBRARIES)
+    module = (
+        value
+        if isinstance(value, ModuleType)
+        else sys.modules.get((value if isinstance(value, type) else type(value)).__module__)
+    )
+    return module is not None and (vars(module).get("__file__") or _LIBRARIES[0]).startswith(
+        _LIBRARIES
+    )
 
 
 class _Inputs:
@@ -54,7 +67,10 @@ class _Inputs:
         for _ in range(_VALUES_MAX):
             if not pending:
                 for owner, read in self._objects:
-                    pending.extend(_attribute(owner, name) for name in sorted(self._names.intersection(dir(owner)) - read))
+                    pending.extend(
+                        _attribute(owner, name)
+                        for name in sorted(self._names.intersection(dir(owner)) - read)
+                    )
                     read.update(self._names)
             if not pending:
                 return digest(*self._texts)
@@ -83,7 +99,13 @@ class _Inputs:
                 return value.__qualname__, value.__closure__
             case FunctionType():
                 used = [value.__globals__.get(name) for name in _names(value.__code__)]
-                return value.__code__, value.__closure__, value.__defaults__, value.__kwdefaults__, used
+                return (
+                    value.__code__,
+                    value.__closure__,
+                    value.__defaults__,
+                    value.__kwdefaults__,
+                    used,
+                )
             case CodeType():
                 return value.co_code, *value.co_names, *value.co_consts
             case Reading() | Outcome():
@@ -95,21 +117,34 @@ class _Inputs:
             case set() | frozenset():
                 return sorted(map(str, value))
         if not _is_library(value):
-            self._names.update(("__call__", "__getitem__", "__float__"), getattr(type(value), "__dataclass_fields__", ()))
+            self._names.update(
+                ("__call__", "__getitem__", "__float__"),
+                getattr(type(value), "__dataclass_fields__", ()),
+            )
             self._objects.append((value, set()))
             return [type(value).__name__]
         if isinstance(value, ModuleType | type):
             return [value.__name__]
         if type(value).__module__.partition(".")[0] == __package__:
             # The `repr` of a device may send a request.
-            return [part for part in getattr(value, "__dict__", {}).values() if isinstance(part, str)]
+            return [
+                part for part in getattr(value, "__dict__", {}).values() if isinstance(part, str)
+            ]
         if hasattr(value, "__array__") and not hasattr(value, "m_as"):
             return [value.__array__().ravel()[:_VALUES_MAX].tolist()]
         return [re.sub(r" at 0x\w+", "", repr(value))]
 
 
 def _names(code: CodeType) -> list[str]:
-    return [*code.co_names, *(name for inner in code.co_consts if isinstance(inner, CodeType) for name in _names(inner))]
+    return [
+        *code.co_names,
+        *(
+            name
+            for inner in code.co_consts
+            if isinstance(inner, CodeType)
+            for name in _names(inner)
+        ),
+    ]
 
 
 def _attribute(owner: object, name: str) -> object:

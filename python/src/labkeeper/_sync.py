@@ -1,4 +1,6 @@
-"""The shell that runs plans on blocking sockets, in the caller's thread. It has no event loop, so notebooks, threads and forks work."""
+"""The shell that runs plans on blocking sockets, in the caller's thread. It has no event loop, so
+notebooks, threads and forks work.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +72,9 @@ class _Connection:
             raise TransportError(error, sent=False) from None
 
     def is_usable(self) -> bool:
-        """Checks that the connection is still open. A write to a closed connection would needlessly be in doubt."""
+        """Checks that the connection is still open. A write to a closed connection would needlessly
+        be in doubt.
+        """
         try:
             return self._read_available() is None
         except OSError:
@@ -93,7 +97,11 @@ class _Connection:
         while not (self.codec.messages or self.codec.is_complete):
             self.codec.receive(self._socket.recv(_READ_BYTES))
         size = 0
-        while size < BACKLOG_BYTES_MAX and not self.codec.is_complete and (data := self._read_available()) is not None:
+        while (
+            size < BACKLOG_BYTES_MAX
+            and not self.codec.is_complete
+            and (data := self._read_available()) is not None
+        ):
             self.codec.receive(data)
             size += len(data)
         return self.codec.take()
@@ -111,25 +119,32 @@ def _call(plan: Callable[Concatenate[Session, P], Plan[T]]) -> Callable[Concaten
         try:
             return lab._execute(with_suggestion(lab._session, plan(lab._session, *args, **kwargs)))
         except KeyboardInterrupt as interrupt:
-            # The client's own frames would push the notes, which say how to stop a ramp, far away from the user's line.
+            # The client's own frames would push the notes, which say how to stop a ramp, far away
+            # from the user's line.
             interrupt.__traceback__ = None
             raise
 
     return with_signature_of(plan, method)
 
 
-def _loop(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], Generator[Update, None, None]]:
+def _loop(
+    plan: Callable[Concatenate[Session, P], Plan[None]],
+) -> Callable[Concatenate[Lab, P], Generator[Update, None, None]]:
     def method(lab: Lab, /, *args: P.args, **kwargs: P.kwargs) -> Generator[Update, None, None]:
         return lab._run_plan(with_suggestion(lab._session, plan(lab._session, *args, **kwargs)))
 
     return with_signature_of(plan, method)
 
 
-def _batches(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], Generator[_follow.Batch, None, None]]:
+def _batches(
+    plan: Callable[Concatenate[Session, P], Plan[None]],
+) -> Callable[Concatenate[Lab, P], Generator[_follow.Batch, None, None]]:
     return cast("Callable[Concatenate[Lab, P], Generator[_follow.Batch, None, None]]", _loop(plan))
 
 
-def _rows(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], Generator[RunData, None, None]]:
+def _rows(
+    plan: Callable[Concatenate[Session, P], Plan[None]],
+) -> Callable[Concatenate[Lab, P], Generator[RunData, None, None]]:
     return cast("Callable[Concatenate[Lab, P], Generator[RunData, None, None]]", _loop(plan))
 
 
@@ -216,8 +231,16 @@ class Lab(Shell[_Connection]):
         """
         return Control(self._session, scope, reason, hold)
 
-    def record_run(self, label: str = "", parameters: Mapping[str, Any] | None = None, *, segment: str = "", code: str = "") -> Recording:
-        """Starts a run that this client executes, such as a sweep, and stores the site's settings with it.
+    def record_run(
+        self,
+        label: str = "",
+        parameters: Mapping[str, Any] | None = None,
+        *,
+        segment: str = "",
+        code: str = "",
+    ) -> Recording:
+        """Starts a run that this client executes, such as a sweep, and stores the site's settings
+        with it.
 
         Args:
             label: A name for the run, such as that of the sample.
@@ -234,8 +257,11 @@ class Lab(Shell[_Connection]):
         """
         return Recording(self._session, label, parameters, segment, code)._begin()
 
-    def on(self, tags: _tags.Tags, callback: Callable[[Reading], object], *, hz: int = 10) -> Subscription:
-        """Calls a function in a background thread: once for each tag, and then whenever a value or a quality changes.
+    def on(
+        self, tags: _tags.Tags, callback: Callable[[Reading], object], *, hz: int = 10
+    ) -> Subscription:
+        """Calls a function in a background thread: once for each tag, and then whenever a value or
+        a quality changes.
 
         An exception in the callback is logged, and the subscription continues.
 
@@ -251,7 +277,10 @@ class Lab(Shell[_Connection]):
             True
         """
         if not callable(callback) or inspect.iscoroutinefunction(callback):
-            raise TypeError(f"the callback must be a plain function, not {callback!r}; for an async function, use labkeeper.aio")
+            raise TypeError(
+                f"the callback must be a plain function, not {callback!r}; for an async function, "
+                "use labkeeper.aio"
+            )
         globs = _tags.selectors(tags)
         updates = self.watch(globs, hz=hz, idle=True)
         return Subscription(self, globs, callback, next(updates), updates)
@@ -267,7 +296,12 @@ class Lab(Shell[_Connection]):
             >>> psu.voltage_setpoint.set(5, wait="verified").state
             'verified'
         """
-        return cast(_devices.Device, self._execute(with_suggestion(self._session, _devices.find(self._session, device, is_async=False))))
+        return cast(
+            _devices.Device,
+            self._execute(
+                with_suggestion(self._session, _devices.find(self._session, device, is_async=False))
+            ),
+        )
 
     def _ipython_key_completions_(self) -> list[str]:
         return names_for_completion(self)
@@ -325,16 +359,22 @@ class Lab(Shell[_Connection]):
             self._release(connection)
 
     def _connection(self, step: Call) -> _Connection:
-        return self._borrow(step.endpoint) or _Connection(self._settings, step.endpoint, step.timeout)
+        return self._borrow(step.endpoint) or _Connection(
+            self._settings, step.endpoint, step.timeout
+        )
 
 
 class Control(_control.ControlLock):
-    """A control lock for a `with` block, renewed by a thread. Once the lock is lost, writes to its devices raise `ControlLost`."""
+    """A control lock for a `with` block, renewed by a thread. Once the lock is lost, writes to its
+    devices raise `ControlLost`.
+    """
 
     def __enter__(self) -> Self:
         self._session.via.lab._execute(self._acquire())
         self._stopped = threading.Event()
-        self._renewer = threading.Thread(target=self._renew_loop, name=f"control of {self.scope}", daemon=True)
+        self._renewer = threading.Thread(
+            target=self._renew_loop, name=f"control of {self.scope}", daemon=True
+        )
         self._renewer.start()
         return self
 
@@ -349,14 +389,23 @@ class Control(_control.ControlLock):
 
 
 class Subscription(SubscriptionState):
-    """The handle that `Lab.on` returns. As a context manager, it is cancelled at the end of the block."""
+    """The handle that `Lab.on` returns. As a context manager, it is cancelled at the end of the
+    block.
+    """
 
     def __init__(
-        self, lab: Lab, tags: list[str], callback: Callable[[Reading], object], first: Update, updates: Generator[Update, None, None]
+        self,
+        lab: Lab,
+        tags: list[str],
+        callback: Callable[[Reading], object],
+        first: Update,
+        updates: Generator[Update, None, None],
     ) -> None:
         super().__init__(tags, lab._subscriptions)
         self._callback, self._ended = callback, threading.Event()
-        threading.Thread(target=self._run, args=(first, updates), name=f"subscription to {tags[0]}", daemon=True).start()
+        threading.Thread(
+            target=self._run, args=(first, updates), name=f"subscription to {tags[0]}", daemon=True
+        ).start()
 
     def cancel(self) -> None:
         """Ends the subscription. A call of the callback that has begun is not interrupted.
@@ -371,7 +420,8 @@ class Subscription(SubscriptionState):
         self._ended.set()
 
     def wait(self, timeout: Duration | None = None) -> bool:
-        """Waits until the subscription is cancelled, and returns whether it is. If an error has ended it, raises that error.
+        """Waits until the subscription is cancelled, and returns whether it is. If an error has
+        ended it, raises that error.
 
         Args:
             timeout: The longest wait. By default, there is no limit.
@@ -402,7 +452,9 @@ class Subscription(SubscriptionState):
 
 
 def names_for_completion(client: Shell[Any]) -> list[str]:
-    """Returns the names of all devices and tags. Completion cannot await, so this uses a blocking connection for either client."""
+    """Returns the names of all devices and tags. Completion cannot await, so this uses a blocking
+    connection for either client.
+    """
     blocking = Lab.__new__(Lab)
     blocking._settings, blocking._idle, blocking._subscriptions = client._settings, {}, set()
     with blocking, suppress(LabError):
@@ -421,8 +473,9 @@ def connect(
     """Connects to any node of a site, and discovers the other nodes from it.
 
     Args:
-        endpoints: The nodes, as "HOST:PORT,HOST:PORT" or as a list. The default is $LABKEEPER_ENDPOINTS, then the node that
-            `labkeeper dev` runs for the current directory or a parent, and then 127.0.0.1:7600.
+        endpoints: The nodes, as "HOST:PORT,HOST:PORT" or as a list. The default is
+            $LABKEEPER_ENDPOINTS, then the node that `labkeeper dev` runs for the current directory
+            or a parent, and then 127.0.0.1:7600.
         actor: The name in the audit log of a site without authentication. The default is USER@HOST.
         token: The token for a site with authentication. It defaults to the credentials of the CLI.
         ca: The file with the site's CA certificate. It defaults to the credentials of the CLI.

@@ -26,13 +26,15 @@ Tags = str | Iterable[str]
 SELECTORS_MAX = 64
 # A node sends a message at least every second.
 READ_TIMEOUT_S = 2.0
-# How long other nodes are tried before a watch reports its values as disconnected. This is enough to skip one frozen node.
+# How long other nodes are tried before a watch reports its values as disconnected. This is enough
+# to skip one frozen node.
 RECONNECT_S = 2.0
 _WATCH = "TagService/WatchTags"
 
 
 def get(session: Session, tags: Tags) -> Plan[Any]:
-    """Returns a `Reading` for one tag, or `Readings` for a list or a glob. `read` and `read_all` have fixed types.
+    """Returns a `Reading` for one tag, or `Readings` for a list or a glob. `read` and `read_all`
+    have fixed types.
 
     Args:
         tags: A tag, a glob such as "cryo/**", or a list of them.
@@ -43,7 +45,11 @@ def get(session: Session, tags: Tags) -> Plan[Any]:
         >>> list(lab.get("cryo/*/flow"))
         ['cryo/chiller-1/flow', 'cryo/chiller-2/flow']
     """
-    return read(session, tags) if isinstance(tags, str) and not is_glob(tags) else read_all(session, tags)
+    return (
+        read(session, tags)
+        if isinstance(tags, str) and not is_glob(tags)
+        else read_all(session, tags)
+    )
 
 
 def read(session: Session, tag: str) -> Plan[Reading]:
@@ -84,25 +90,32 @@ def read_all(session: Session, tags: Tags) -> Plan[Readings]:
     globs = selectors(tags)
     found: dict[str, Message] = {}
     for first in range(0, len(globs), SELECTORS_MAX):
-        response = yield from session.read_local("TagService/GetTags", selectors=globs[first : first + SELECTORS_MAX])
+        response = yield from session.read_local(
+            "TagService/GetTags", selectors=globs[first : first + SELECTORS_MAX]
+        )
         found.update((reading.tag, reading) for reading in response.tags)
     return to_readings(globs, found)
 
 
 def to_readings(globs: list[str], found: dict[str, Message]) -> Readings:
-    """Converts the `TagReading` messages that were returned for `globs`, and checks that every named tag is among them."""
+    """Converts the `TagReading` messages that were returned for `globs`, and checks that every
+    named tag is among them.
+    """
     readings = Readings(
-        {tag: _raw_sample(found[tag]) for tag in sorted(found)}, {tag: _metadata(reading) for tag, reading in found.items()}
+        {tag: _raw_sample(found[tag]) for tag in sorted(found)},
+        {tag: _metadata(reading) for tag, reading in found.items()},
     )
     _check_named_tags_exist(globs, readings)
     return readings
 
 
-def watch(session: Session, tags: Tags, *, hz: int = 10, idle: bool = False, must_exist: bool = True) -> Plan[None]:
+def watch(
+    session: Session, tags: Tags, *, hz: int = 10, idle: bool = False, must_exist: bool = True
+) -> Plan[None]:
     """Yields an `Update` with all tags, and then updates with the changes.
 
-    If its node fails, the watch continues at another node, and waits until one is available. A slow reader gets the newest sample of each
-    tag, never a backlog.
+    If its node fails, the watch continues at another node, and waits until one is available. A slow
+    reader gets the newest sample of each tag, never a backlog.
 
     Args:
         tags: A tag, a glob, or a list of them.
@@ -123,7 +136,10 @@ def watch(session: Session, tags: Tags, *, hz: int = 10, idle: bool = False, mus
 
     def open_stream(endpoint: str, attempt_timeout: float) -> Plan[tuple[str, Update]]:
         yield OpenStream(endpoint, _WATCH, request, attempt_timeout)
-        return endpoint, state.apply((yield from read_stream(_WATCH, attempt_timeout + READ_TIMEOUT_S / 2)), is_new_stream=True)
+        return endpoint, state.apply(
+            (yield from read_stream(_WATCH, attempt_timeout + READ_TIMEOUT_S / 2)),
+            is_new_stream=True,
+        )
 
     endpoint, update = yield from nodes.with_failover(open_stream, session.until())
     if must_exist:
@@ -136,13 +152,16 @@ def watch(session: Session, tags: Tags, *, hz: int = 10, idle: bool = False, mus
                 if update or update.removed or idle:
                     yield Emit(update)
         except (TransportError, Refusal):
-            # A permanent refusal, such as for a revoked token, is raised when the stream is reopened.
+            # A permanent refusal, such as for a revoked token, is raised when the stream is
+            # reopened.
             nodes.failed(endpoint)
         yield Sleep(BACKOFF_S)
         timeout = RECONNECT_S
         while True:
             try:
-                endpoint, update = yield from nodes.with_failover(open_stream, session.until(timeout))
+                endpoint, update = yield from nodes.with_failover(
+                    open_stream, session.until(timeout)
+                )
                 break
             except Unreachable:
                 timeout = session.timeout
@@ -160,7 +179,9 @@ class WatchState:
         self._skipped = self._skipped_at_node = 0
 
     def apply(self, messages: list[Message], *, is_new_stream: bool = False) -> Update:
-        """Merges the messages into one update. `is_new_stream` means that they are the first from a node."""
+        """Merges the messages into one update. `is_new_stream` means that they are the first from a
+        node.
+        """
         if not messages:
             raise TransportError("the node ended the watch")
         before = self._metadata
@@ -181,26 +202,41 @@ class WatchState:
             for tag in message.removed:
                 cells.pop(tag, None)
             self._skipped_at_node = message.skipped
-        removed = () if before is self._metadata else tuple(sorted(before.keys() - self._metadata.keys()))
+        removed = (
+            () if before is self._metadata else tuple(sorted(before.keys() - self._metadata.keys()))
+        )
         self._cells.update(cells)
         for tag in removed:
             del self._cells[tag]
-        update = Update(cells, self._metadata, self._skipped + self._skipped_at_node, removed, connected=True)
+        update = Update(
+            cells, self._metadata, self._skipped + self._skipped_at_node, removed, connected=True
+        )
         if cells is samples and len(cells) == len(message.columns.kind):
             update._packed = message.columns, self._index
         return update
 
     def disconnect(self) -> Update:
-        cells = {tag: (*cell[:3], DISCONNECTED, cell[4]) for tag, cell in self._cells.items() if cell[3] != DISCONNECTED}
+        cells = {
+            tag: (*cell[:3], DISCONNECTED, cell[4])
+            for tag, cell in self._cells.items()
+            if cell[3] != DISCONNECTED
+        }
         self._cells.update(cells)
-        return Update(cells, self._metadata, self._skipped + self._skipped_at_node, (), connected=False)
+        return Update(
+            cells, self._metadata, self._skipped + self._skipped_at_node, (), connected=False
+        )
 
     def _update_metadata(self, message: Message) -> None:
         if not message.readings and not message.removed:
             return
-        units_unchanged = all(reading.unit == self._metadata.get(reading.tag, {}).get("unit") for reading in message.readings)
+        units_unchanged = all(
+            reading.unit == self._metadata.get(reading.tag, {}).get("unit")
+            for reading in message.readings
+        )
         # This creates a new dict, because earlier updates still refer to the old one.
-        self._metadata = self._metadata | {reading.tag: _metadata(reading) for reading in message.readings}
+        self._metadata = self._metadata | {
+            reading.tag: _metadata(reading) for reading in message.readings
+        }
         for tag in message.removed:
             self._metadata.pop(tag, None)
         if message.removed or not units_unchanged:
@@ -210,7 +246,12 @@ class WatchState:
         indices = _decode_array("I", columns.place)
         texts = map(dict(columns.text).get, indices) if columns.text else repeat(None, len(indices))
         cells = zip(
-            _decode_array("q", columns.time_ns), _decode_array("d", columns.value), columns.kind, columns.quality, texts, strict=True
+            _decode_array("q", columns.time_ns),
+            _decode_array("d", columns.value),
+            columns.kind,
+            columns.quality,
+            texts,
+            strict=True,
         )
         return dict(zip(map(self._index.tags.__getitem__, indices), cells, strict=True))
 
@@ -227,9 +268,13 @@ def selectors(tags: Tags) -> list[str]:
 
 
 def covering(tags: Iterable[str]) -> list[str]:
-    """Returns selectors that cover these tags and fit into one watch: the tags themselves, or else their devices or their segments."""
+    """Returns selectors that cover these tags and fit into one watch: the tags themselves, or else
+    their devices or their segments.
+    """
     parts = [tag.split("/") for tag in tags]
-    choices = ({"/".join(path[:depth] + ["*"] * (3 - depth)) for path in parts} for depth in (3, 2, 1, 0))
+    choices = (
+        {"/".join(path[:depth] + ["*"] * (3 - depth)) for path in parts} for depth in (3, 2, 1, 0)
+    )
     return sorted(next(globs for globs in choices if len(globs) <= SELECTORS_MAX))
 
 
@@ -238,7 +283,13 @@ def ramp_of(message: Message) -> RampStatus | None:
         return None
     ramp = message.ramp
     remaining_s = ramp.time_to_target_s if ramp.HasField("time_to_target_s") else None
-    return RampStatus(enum_name("RampState", ramp.state), from_value(ramp.target), ramp.rate_per_s, from_value(ramp.at), remaining_s)
+    return RampStatus(
+        enum_name("RampState", ramp.state),
+        from_value(ramp.target),
+        ramp.rate_per_s,
+        from_value(ramp.at),
+        remaining_s,
+    )
 
 
 def _check_named_tags_exist(globs: list[str], found: Readings) -> None:
@@ -249,7 +300,11 @@ def _check_named_tags_exist(globs: list[str], found: Readings) -> None:
 
 
 def _unknown_tag_error(tag: str) -> Rejected:
-    return Rejected(f"{tag} is not a tag of this site", "LAB3001", "Use segment/device/tag; lab.get('**') lists all tags.")
+    return Rejected(
+        f"{tag} is not a tag of this site",
+        "LAB3001",
+        "Use segment/device/tag; lab.get('**') lists all tags.",
+    )
 
 
 def _decode_array(code: str, little_endian: bytes) -> array[Any]:
@@ -263,8 +318,18 @@ def _raw_sample(reading: Message) -> RawSample:
     sample = reading.sample
     value, kind = from_value(sample.value), KINDS[sample.value.WhichOneof("kind")]
     number = math.nan if value is None or isinstance(value, str) else float(value)
-    text = str(value) if isinstance(value, str) or (isinstance(value, int) and abs(value) > 2**53) else None
-    return sample.time_unix_ns, number, kind, WRITE_ONLY if enum_name("Access", reading.access) == "write" else sample.quality, text
+    text = (
+        str(value)
+        if isinstance(value, str) or (isinstance(value, int) and abs(value) > 2**53)
+        else None
+    )
+    return (
+        sample.time_unix_ns,
+        number,
+        kind,
+        WRITE_ONLY if enum_name("Access", reading.access) == "write" else sample.quality,
+        text,
+    )
 
 
 def _metadata(reading: Message) -> dict[str, Any]:
@@ -272,9 +337,25 @@ def _metadata(reading: Message) -> dict[str, Any]:
     setpoint = None
     if reading.HasField("setpoint"):
         raw = reading.setpoint
-        state, time = enum_name("CommandState", raw.state), datetime.fromtimestamp(raw.set_unix_ms / 1000, UTC) if raw.set_unix_ms else None
-        lost = SetpointLoss(from_value(raw.lost.actual), raw.lost.cause) if raw.HasField("lost") else None
-        setpoint = Setpoint(from_value(raw.value), raw.revision, state, raw.actor, raw.reason, raw.command_id, time=time, lost=lost)
+        state, time = (
+            enum_name("CommandState", raw.state),
+            datetime.fromtimestamp(raw.set_unix_ms / 1000, UTC) if raw.set_unix_ms else None,
+        )
+        lost = (
+            SetpointLoss(from_value(raw.lost.actual), raw.lost.cause)
+            if raw.HasField("lost")
+            else None
+        )
+        setpoint = Setpoint(
+            from_value(raw.value),
+            raw.revision,
+            state,
+            raw.actor,
+            raw.reason,
+            raw.command_id,
+            time=time,
+            lost=lost,
+        )
     return {
         "unit": reading.unit,
         "owner": reading.owner,

@@ -9,7 +9,11 @@ When = str | datetime | timedelta
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _UNITS = {"ms": 1e-3, "s": 1, "sec": 1, "m": 60, "min": 60, "h": 3_600, "d": 86_400, "w": 604_800}
-_UNITS |= {word + suffix: _UNITS[word[0]] for word in ("second", "minute", "hour", "day", "week") for suffix in ("", "s")}
+_UNITS |= {
+    word + suffix: _UNITS[word[0]]
+    for word in ("second", "minute", "hour", "day", "week")
+    for suffix in ("", "s")
+}
 _PART = r"\s*(\d+(?:\.\d+)?)\s*([a-z]+)\s*"
 
 
@@ -18,18 +22,26 @@ def seconds(duration: Duration) -> float:
     if isinstance(duration, str):
         parts = re.findall(_PART, duration)
         is_valid = parts and not re.sub(_PART, "", duration)
-        result = sum(float(number) * _UNITS.get(unit, math.nan) for number, unit in parts) if is_valid else math.nan
+        result = (
+            sum(float(number) * _UNITS.get(unit, math.nan) for number, unit in parts)
+            if is_valid
+            else math.nan
+        )
     else:
         result = duration.total_seconds() if isinstance(duration, timedelta) else float(duration)
     if not 0 <= result < math.inf:
-        raise ValueError(f"{duration!r} is not a duration: use a number of seconds, or a string like '500ms', '10min', '1h 30min'")
+        raise ValueError(
+            f"{duration!r} is not a duration: use a number of seconds, or a string like '500ms', "
+            "'10min', '1h 30min'"
+        )
     return result
 
 
 def unix_ms(when: When, now: float) -> int:
     """Converts a time to milliseconds since 1970.
 
-    Accepts "now", "-1h", a timedelta (that long ago), an aware datetime, or ISO 8601 (UTC by default, as in the CLI).
+    Accepts "now", "-1h", a timedelta (that long ago), an aware datetime, or ISO 8601 (UTC by
+    default, as in the CLI).
     """
     if isinstance(when, timedelta):
         return round((now - abs(when.total_seconds())) * 1e3)
@@ -42,7 +54,10 @@ def unix_ms(when: When, now: float) -> int:
             return round((now - (0 if when == "now" else seconds(when[1:]))) * 1e3)
         time = datetime.fromisoformat(when)
     except (ValueError, AttributeError):
-        raise ValueError(f"{when!r} is not a time: use a string like '-1h', '-7d', '2026-12-01' or '2026-12-01T08:00' (UTC)") from None
+        raise ValueError(
+            f"{when!r} is not a time: use a string like '-1h', '-7d', '2026-12-01' or "
+            "'2026-12-01T08:00' (UTC)"
+        ) from None
     return unix_ms(time if time.tzinfo else time.replace(tzinfo=UTC), now)
 
 

@@ -1,4 +1,6 @@
-"""Static types of the calls whose result depends on their argument. Only type checkers use this module."""
+"""Static types of the calls whose result depends on their argument. Only type checkers use this
+module.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +15,8 @@ from .types import Reading
 class ReadingOrReadings(Reading, Readings):
     """The result for a string, which is a `Reading` for a tag name and `Readings` for a glob.
 
-    A type checker cannot distinguish the two strings. This type has the attributes of both results, so correct programs pass, and a
-    misspelled attribute is reported.
+    A type checker cannot distinguish the two strings. This type has the attributes of both results,
+    so correct programs pass, and a misspelled attribute is reported.
     """
 
 
@@ -41,28 +43,52 @@ class Measure(Protocol):
 
 class AsyncMeasure(Protocol):
     @overload
-    def __call__(self, tags: str, *, timeout: Duration | None = None) -> Coroutine[Any, Any, ReadingOrReadings]: ...
+    def __call__(
+        self, tags: str, *, timeout: Duration | None = None
+    ) -> Coroutine[Any, Any, ReadingOrReadings]: ...
     @overload
-    def __call__(self, tags: Iterable[str], *, timeout: Duration | None = None) -> Coroutine[Any, Any, Readings]: ...
+    def __call__(
+        self, tags: Iterable[str], *, timeout: Duration | None = None
+    ) -> Coroutine[Any, Any, Readings]: ...
 
 
 class SetAndMeasure(Protocol):
     @overload
     def __call__(
-        self, setpoints: Mapping[Any, Any], tags: str, *, reason: str = "", timeout: Duration | None = None
+        self,
+        setpoints: Mapping[Any, Any],
+        tags: str,
+        *,
+        reason: str = "",
+        timeout: Duration | None = None,
     ) -> ReadingOrReadings: ...
     @overload
     def __call__(
-        self, setpoints: Mapping[Any, Any], tags: Iterable[str], *, reason: str = "", timeout: Duration | None = None
+        self,
+        setpoints: Mapping[Any, Any],
+        tags: Iterable[str],
+        *,
+        reason: str = "",
+        timeout: Duration | None = None,
     ) -> Readings: ...
 
 
 class AsyncSetAndMeasure(Protocol):
     @overload
     def __call__(
-        self, setpoints: Mapping[Any, Any], tags: str, *, reason: str = "", timeout: Duration | None = None
+        self,
+        setpoints: Mapping[Any, Any],
+        tags: str,
+        *,
+        reason: str = "",
+        timeout: Duration | None = None,
     ) -> Coroutine[Any, Any, ReadingOrReadings]: ...
     @overload
     def __call__(
-        self, setpoints: Mapping[Any, Any], tags: Iterable[str], *, reason: str = "", timeout: Duration | None = None
+        self,
+        setpoints: Mapping[Any, Any],
+        tags: Iterable[str],
+        *,
+        reason: str = "",
+        timeout: Duration | None = None,
     ) -> Coroutine[Any, Any, Readings]: ...

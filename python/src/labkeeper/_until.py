@@ -1,4 +1,6 @@
-"""The plan that waits until a tag's value meets a condition. It runs a watch, and reads the updates that the watch emits."""
+"""The plan that waits until a tag's value meets a condition. It runs a watch, and reads the updates
+that the watch emits.
+"""
 
 from __future__ import annotations
 
@@ -33,10 +35,11 @@ def until(
     timeout: Duration | None = None,
     progress: Callable[[Reading], object] | None = None,
 ) -> Plan[Reading]:
-    """Waits until a tag's value meets all given conditions, and returns the reading at that time. Without any, the value must be true.
+    """Waits until a tag's value meets all given conditions, and returns the reading at that time.
+    Without any, the value must be true.
 
-    Only readings of good quality count. Any other quality, and any interruption of the connection, restarts `lasting`. A correction of the
-    site time does not.
+    Only readings of good quality count. Any other quality, and any interruption of the connection,
+    restarts `lasting`. A correction of the site time does not.
 
     Args:
         tag: One tag, not a glob.
@@ -77,14 +80,20 @@ def until(
                     is_met = condition.is_met_by(reading)
                     if progress:
                         progress(reading)
-                if reading is not None and (yield from _has_lasted(session, endpoint, hold, reading, is_met)):
+                if reading is not None and (
+                    yield from _has_lasted(session, endpoint, hold, reading, is_met)
+                ):
                     return reading
                 step = next(watch)
                 continue
             if isinstance(step, OpenStream):
                 endpoint = step.endpoint
                 hold.restart()
-            is_last_read = isinstance(step, ReadStream) and reading is not None and deadline - clock() < step.timeout
+            is_last_read = (
+                isinstance(step, ReadStream)
+                and reading is not None
+                and deadline - clock() < step.timeout
+            )
             try:
                 # A timeout of zero would make the socket non-blocking.
                 result = yield ReadStream(max(deadline - clock(), 1e-3)) if is_last_read else step
@@ -95,10 +104,15 @@ def until(
             else:
                 step = watch.send(result)
     duration = f" for {seconds(lasting):g} s" if seconds(lasting) else ""
-    raise TimeoutError(f"waited {seconds(timeout or 0):g} s for a value {condition}{duration}; the last reading is {reading}")
+    raise TimeoutError(
+        f"waited {seconds(timeout or 0):g} s for a value {condition}{duration}; the last reading "
+        f"is {reading}"
+    )
 
 
-def _has_lasted(session: Session, endpoint: str, hold: HoldTimer, reading: Reading, is_met: bool) -> Plan[bool]:
+def _has_lasted(
+    session: Session, endpoint: str, hold: HoldTimer, reading: Reading, is_met: bool
+) -> Plan[bool]:
     nodes, now = session.nodes, session.nodes.clock.monotonic()
     if hold.needs_grants(reading.quality):
         try:
@@ -112,17 +126,28 @@ def _has_lasted(session: Session, endpoint: str, hold: HoldTimer, reading: Readi
 def hold_seconds(lasting: Duration, timeout: Duration | None) -> float:
     """Returns `lasting` in seconds, and checks that it fits into the timeout."""
     if timeout is not None and seconds(lasting) > seconds(timeout):
-        raise ValueError(f"lasting={lasting!r} is longer than timeout={timeout!r}, so the wait could never succeed")
+        raise ValueError(
+            f"lasting={lasting!r} is longer than timeout={timeout!r}, so the wait could never "
+            "succeed"
+        )
     return seconds(lasting)
 
 
 def _precedes(reading: Reading, other: Reading) -> bool:
-    """Whether a good reading is older than another one. The times of different owners are not comparable."""
-    return reading.is_good and reading.owner == other.owner and bool(reading.time and other.time and reading.time < other.time)
+    """Whether a good reading is older than another one. The times of different owners are not
+    comparable.
+    """
+    return (
+        reading.is_good
+        and reading.owner == other.owner
+        and bool(reading.time and other.time and reading.time < other.time)
+    )
 
 
 class _NewestReading:
-    """Prefers the initial reading to older ones from the watch. Once the site time is set back, new readings have older dates too."""
+    """Prefers the initial reading to older ones from the watch. Once the site time is set back, new
+    readings have older dates too.
+    """
 
     def __init__(self, initial: Reading) -> None:
         self._initial, self._is_replaced = initial, False
@@ -133,7 +158,10 @@ class _NewestReading:
         if self._watched is None:
             return None
         is_older = _precedes(self._watched, self._initial)
-        is_set_back = self._initial.time is not None and self._initial.time.timestamp() > site_time + 2 * SKEW_MIN_S
+        is_set_back = (
+            self._initial.time is not None
+            and self._initial.time.timestamp() > site_time + 2 * SKEW_MIN_S
+        )
         self._is_replaced |= is_set_back or (self._watched.is_good and not is_older)
         return self._initial if is_older and not self._is_replaced else self._watched
 
@@ -142,20 +170,40 @@ class Condition:
     """The conditions of one wait."""
 
     def __init__(
-        self, holds: Callable[[Any], object] | None, near: float | None, within: float | None, above: float | None, below: float | None
+        self,
+        holds: Callable[[Any], object] | None,
+        near: float | None,
+        within: float | None,
+        above: float | None,
+        below: float | None,
     ) -> None:
         given = {"near": near, "within": within, "above": above, "below": below}
         self._limits = {name: limit for name, limit in given.items() if limit is not None}
         if holds is not None and not callable(holds):
-            raise TypeError(f"the condition must be a function, such as `lambda value: value == {holds!r}`; or use near=, above= or below=")
+            raise TypeError(
+                f"the condition must be a function, such as `lambda value: value == {holds!r}`; or "
+                "use near=, above= or below="
+            )
         for name, limit in self._limits.items():
             if not isinstance(limit, numbers.Real) or math.isnan(limit):
                 raise TypeError(f"{name}={limit!r}: expected a plain number in the tag's unit")
         if (near is None) != (within is None) or (within is not None and within < 0):
-            raise ValueError("near and within belong together, and within cannot be negative: for example, near=4.2, within=0.05")
+            raise ValueError(
+                "near and within belong together, and within cannot be negative: for example, "
+                "near=4.2, within=0.05"
+            )
         if above is not None and below is not None and above >= below:
-            raise ValueError(f"no value is both above {above} and below {below}; to wait for either, pass a function")
-        self._holds, self._near, self._within, self._above, self._below = holds, near, within or 0, above, below
+            raise ValueError(
+                f"no value is both above {above} and below {below}; to wait for either, pass a "
+                "function"
+            )
+        self._holds, self._near, self._within, self._above, self._below = (
+            holds,
+            near,
+            within or 0,
+            above,
+            below,
+        )
 
     def is_met_by(self, reading: Reading) -> bool:
         if reading.access == "write":
@@ -164,7 +212,10 @@ class Condition:
         if not reading.is_good or value is None:
             return False
         if self._limits and isinstance(value, str):
-            raise TypeError(f"{reading.tag} is not a number: pass a function instead of {', '.join(self._limits)}")
+            raise TypeError(
+                f"{reading.tag} is not a number: pass a function instead of "
+                f"{', '.join(self._limits)}"
+            )
         if self._holds is None and not self._limits:
             return bool(value) and value == value  # NaN is not equal to itself.
         return bool(
@@ -175,5 +226,7 @@ class Condition:
         )
 
     def __str__(self) -> str:
-        parts = [f"{name} {limit}" for name, limit in self._limits.items()] + ["that meets the condition"] * (self._holds is not None)
+        parts = [f"{name} {limit}" for name, limit in self._limits.items()] + [
+            "that meets the condition"
+        ] * (self._holds is not None)
         return ", ".join(parts) or "that is true"

@@ -1,7 +1,7 @@
 """gRPC-Web over HTTP/1.1, without I/O. A connection carries one call at a time.
 
-A body is a sequence of frames, each with a flag, a length and a payload. If a call fails immediately, its status is in the headers.
-Otherwise the status is in the last frame.
+A body is a sequence of frames, each with a flag, a length and a payload. If a call fails
+immediately, its status is in the headers. Otherwise the status is in the last frame.
 """
 
 import binascii
@@ -13,7 +13,8 @@ import h11
 
 from . import _wire
 
-# The largest message is the first of a watch. At 200 bytes per tag, this limit allows a million tags.
+# The largest message is the first of a watch. At 200 bytes per tag, this limit allows a million
+# tags.
 MESSAGE_BYTES_MAX = 256 << 20
 _HEADER_BYTES = 5
 _MESSAGE, _TRAILERS = 0, 0x80
@@ -44,7 +45,10 @@ class GrpcWebCodec:
     def __init__(self, endpoint: str, token: str) -> None:
         self.token = token
         self._http = h11.Connection(h11.CLIENT)
-        self._headers: tuple[tuple[str, str], ...] = (("host", endpoint), ("content-type", "application/grpc-web+proto"))
+        self._headers: tuple[tuple[str, str], ...] = (
+            ("host", endpoint),
+            ("content-type", "application/grpc-web+proto"),
+        )
         if token:
             self._headers += (("authorization", f"Bearer {token}"),)
         self._body = bytearray()
@@ -55,7 +59,11 @@ class GrpcWebCodec:
 
     @property
     def is_reusable(self) -> bool:
-        return self.is_complete and self._http.our_state is h11.DONE and self._http.their_state is h11.DONE
+        return (
+            self.is_complete
+            and self._http.our_state is h11.DONE
+            and self._http.their_state is h11.DONE
+        )
 
     def request(self, method: str, message: bytes) -> bytes:
         if self.is_complete:
@@ -63,7 +71,11 @@ class GrpcWebCodec:
         self.is_complete = False
         frame = bytes([_MESSAGE]) + len(message).to_bytes(4) + message
         send = self._http.send
-        return send(_request_head(method, self._headers, len(frame))) + send(h11.Data(frame)) + send(_END)
+        return (
+            send(_request_head(method, self._headers, len(frame)))
+            + send(h11.Data(frame))
+            + send(_END)
+        )
 
     def receive(self, data: bytes) -> None:
         """Processes received bytes. Empty data means that the connection was closed."""
@@ -94,16 +106,26 @@ class GrpcWebCodec:
         if self._body or not status.isdigit():
             return TransportError("the response is truncated")
         try:
-            code, remedy = _wire.code_and_remedy(binascii.a2b_base64(self._status.get(b"grpc-status-details-bin", b"") + b"=="))
+            code, remedy = _wire.code_and_remedy(
+                binascii.a2b_base64(self._status.get(b"grpc-status-details-bin", b"") + b"==")
+            )
         except (binascii.Error, _wire.DecodeError):
             return TransportError("the response has an invalid status")
-        default = b"the node is too old for this request; upgrade it" if status == _UNIMPLEMENTED else b"gRPC status " + status
-        return Refusal(int(status), unquote(self._status.get(b"grpc-message", default)), code, remedy)
+        default = (
+            b"the node is too old for this request; upgrade it"
+            if status == _UNIMPLEMENTED
+            else b"gRPC status " + status
+        )
+        return Refusal(
+            int(status), unquote(self._status.get(b"grpc-message", default)), code, remedy
+        )
 
     def _begin(self, response: h11.Response) -> None:
         self._status = {name.lower(): value for name, value in response.headers.raw_items()}
         if not self._status.get(b"content-type", b"").startswith(b"application/grpc"):
-            raise TransportError(f"the response is HTTP {response.status_code}, not gRPC-Web: {_WRONG_PORT}")
+            raise TransportError(
+                f"the response is HTTP {response.status_code}, not gRPC-Web: {_WRONG_PORT}"
+            )
         self.date = _date(self._status.get(b"date", b""))
 
     def _split_frames(self) -> None:
@@ -129,14 +151,28 @@ _END = h11.EndOfMessage()
 # A script reuses a few dozen request heads, and h11 validates every header of a new one.
 @lru_cache(maxsize=256)
 def _request_head(method: str, headers: tuple[tuple[str, str], ...], length: int) -> h11.Request:
-    return h11.Request(method="POST", target=f"/labkeeper.v1.{method}", headers=[*headers, ("content-length", str(length))])
+    return h11.Request(
+        method="POST",
+        target=f"/labkeeper.v1.{method}",
+        headers=[*headers, ("content-length", str(length))],
+    )
 
 
 @lru_cache(maxsize=1)
 def _date(text: bytes) -> float | None:
-    """Parses "Fri, 25 Dec 2026 04:47:55 GMT". `strptime` depends on the locale, which Qt sets, and `email` is slow to import."""
+    """Parses "Fri, 25 Dec 2026 04:47:55 GMT". `strptime` depends on the locale, which Qt sets, and
+    `email` is slow to import.
+    """
     try:
         _, day, month, year, hour, minute, second, _ = text.replace(b":", b" ").split()
-        return datetime(int(year), _MONTHS.index(month) + 1, int(day), int(hour), int(minute), int(second), tzinfo=UTC).timestamp()
+        return datetime(
+            int(year),
+            _MONTHS.index(month) + 1,
+            int(day),
+            int(hour),
+            int(minute),
+            int(second),
+            tzinfo=UTC,
+        ).timestamp()
     except (ValueError, OverflowError):
         return None

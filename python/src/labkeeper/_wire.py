@@ -1,7 +1,7 @@
 """The only module that uses protobuf directly.
 
-Message classes are built from the packaged descriptors, in a private pool. Generated code would work with only a few versions of the
-protobuf library, and a lab's environment may have any version.
+Message classes are built from the packaged descriptors, in a private pool. Generated code would
+work with only a few versions of the protobuf library, and a lab's environment may have any version.
 """
 
 import numbers
@@ -26,7 +26,9 @@ class _Messages:
 
     def __getattr__(self, name: str) -> Any:
         try:
-            cls = message_factory.GetMessageClass(_pool.FindMessageTypeByName(f"labkeeper.v1.{name}"))
+            cls = message_factory.GetMessageClass(
+                _pool.FindMessageTypeByName(f"labkeeper.v1.{name}")
+            )
         except KeyError:
             raise AttributeError(name) from None
         setattr(self, name, cls)
@@ -55,7 +57,9 @@ def decode(method: str, data: bytes) -> Message:
 
 @cache
 def enum_name(enum: str, number: int) -> str:
-    """Returns an enum value's name as the CLI prints it, such as "verify_failed". A value from a later version is "unspecified"."""
+    """Returns an enum value's name as the CLI prints it, such as "verify_failed". A value from a
+    later version is "unspecified".
+    """
     values = _pool.FindEnumTypeByName(f"labkeeper.v1.{enum}").values_by_number
     prefix = values[0].name.removesuffix("UNSPECIFIED")
     return str(values[number if number in values else 0].name.removeprefix(prefix).lower())
@@ -63,12 +67,18 @@ def enum_name(enum: str, number: int) -> str:
 
 @cache
 def quality(number: int) -> str:
-    """Returns a quality's name, such as "good", "uncertain:stale" or "bad:timeout". An unknown quality counts as bad."""
-    return enum_name("Quality", number).replace("_", ":", 1).replace("unspecified", "bad:unspecified")
+    """Returns a quality's name, such as "good", "uncertain:stale" or "bad:timeout". An unknown
+    quality counts as bad.
+    """
+    return (
+        enum_name("Quality", number).replace("_", ":", 1).replace("unspecified", "bad:unspecified")
+    )
 
 
 def code_and_remedy(details: bytes) -> tuple[str, str]:
-    """Extracts the error code and remedy from gRPC status details. Both are empty if the status is not a Labkeeper error."""
+    """Extracts the error code and remedy from gRPC status details. Both are empty if the status is
+    not a Labkeeper error.
+    """
     for detail in pb.StatusDetails.FromString(details).details:
         if detail.type_url.endswith("/google.rpc.ErrorInfo"):
             info = pb.StatusErrorInfo.FromString(detail.value)

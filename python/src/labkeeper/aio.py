@@ -1,4 +1,6 @@
-"""The asyncio client. It runs the same plans as `labkeeper.Lab`, in the caller's event loop. `connect` is another name for `Lab`."""
+"""The asyncio client. It runs the same plans as `labkeeper.Lab`, in the caller's event loop.
+`connect` is another name for `Lab`.
+"""
 
 from __future__ import annotations
 
@@ -91,7 +93,8 @@ class _Connection(asyncio.Protocol):
         return self.codec.take(), self.codec.date
 
     async def read_stream(self, timeout: float) -> list[bytes]:
-        # If the caller has blocked the loop, newer values are waiting in the kernel. The loop reads one chunk per iteration.
+        # If the caller has blocked the loop, newer values are waiting in the kernel. The loop reads
+        # one chunk per iteration.
         size = -1
         while size < len(self._buffer):
             size = len(self._buffer)
@@ -117,26 +120,38 @@ class _Connection(asyncio.Protocol):
         self.codec.receive(data)
 
 
-def _call(plan: Callable[Concatenate[Session, P], Plan[T]]) -> Callable[Concatenate[Lab, P], Coroutine[Any, Any, T]]:
+def _call(
+    plan: Callable[Concatenate[Session, P], Plan[T]],
+) -> Callable[Concatenate[Lab, P], Coroutine[Any, Any, T]]:
     async def method(lab: Lab, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await lab._execute(with_suggestion(lab._session, plan(lab._session, *args, **kwargs)))
+        return await lab._execute(
+            with_suggestion(lab._session, plan(lab._session, *args, **kwargs))
+        )
 
     return with_signature_of(plan, method)
 
 
-def _loop(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], AsyncGenerator[Update, None]]:
+def _loop(
+    plan: Callable[Concatenate[Session, P], Plan[None]],
+) -> Callable[Concatenate[Lab, P], AsyncGenerator[Update, None]]:
     def method(lab: Lab, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[Update, None]:
         return lab._run_plan(with_suggestion(lab._session, plan(lab._session, *args, **kwargs)))
 
     return with_signature_of(plan, method)
 
 
-def _batches(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], AsyncGenerator[_follow.Batch, None]]:
+def _batches(
+    plan: Callable[Concatenate[Session, P], Plan[None]],
+) -> Callable[Concatenate[Lab, P], AsyncGenerator[_follow.Batch, None]]:
     return cast("Callable[Concatenate[Lab, P], AsyncGenerator[_follow.Batch, None]]", _loop(plan))
 
 
-def _rows(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Concatenate[Lab, P], AsyncGenerator[RunData, None]]:
-    async def method(lab: Lab, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[RunData, None]:
+def _rows(
+    plan: Callable[Concatenate[Session, P], Plan[None]],
+) -> Callable[Concatenate[Lab, P], AsyncGenerator[RunData, None]]:
+    async def method(
+        lab: Lab, /, *args: P.args, **kwargs: P.kwargs
+    ) -> AsyncGenerator[RunData, None]:
         async with aclosing(lab._run_plan(plan(lab._session, *args, **kwargs))) as items:
             async for rows in items:
                 # The last item is the plan's result.
@@ -149,7 +164,8 @@ def _rows(plan: Callable[Concatenate[Session, P], Plan[None]]) -> Callable[Conca
 class Lab(Shell[_Connection]):
     """An asyncio client. It contacts a node at `async with`, `await` or the first call.
 
-    It has the parameters of `labkeeper.connect`. The examples of its methods show the blocking client: add `await`, or use `async for`.
+    It has the parameters of `labkeeper.connect`. The examples of its methods show the blocking
+    client: add `await`, or use `async for`.
 
     Examples:
         >>> async with labkeeper.aio.connect() as lab:
@@ -217,7 +233,8 @@ class Lab(Shell[_Connection]):
     _handle = _call(_alarms.handle)
 
     def control(self, scope: str, *, reason: str = "", hold: Duration = 30) -> Control:
-        """Returns a context manager for `async with` that holds a control lock. It has the parameters of `labkeeper.Lab.control`.
+        """Returns a context manager for `async with` that holds a control lock. It has the
+        parameters of `labkeeper.Lab.control`.
 
         Examples:
             >>> async with lab.control("furnace/psu-1", reason="IV curve"):
@@ -225,20 +242,33 @@ class Lab(Shell[_Connection]):
         """
         return Control(self._session, scope, reason, hold)
 
-    def record_run(self, label: str = "", parameters: Mapping[str, Any] | None = None, *, segment: str = "", code: str = "") -> Recording:
-        """Returns a context manager for `async with` that records a run. It has the parameters of `labkeeper.Lab.record_run`.
+    def record_run(
+        self,
+        label: str = "",
+        parameters: Mapping[str, Any] | None = None,
+        *,
+        segment: str = "",
+        code: str = "",
+    ) -> Recording:
+        """Returns a context manager for `async with` that records a run. It has the parameters of
+        `labkeeper.Lab.record_run`.
 
         Examples:
             >>> async with lab.record_run("sample A7", {"points": 3}) as run:
             ...     for volts in range(3):
-            ...         await run.record(bias=(volts, "V"), voltage=await lab.measure("furnace/psu-1/voltage"))
+            ...         await run.record(
+            ...             bias=(volts, "V"), voltage=await lab.measure("furnace/psu-1/voltage")
+            ...         )
             >>> run.acknowledged
             3
         """
         return Recording(self._session, label, parameters, segment, code)
 
-    async def on(self, tags: _tags.Tags, callback: Callable[[Reading], object], *, hz: int = 10) -> Subscription:
-        """Calls a function in a task: once for each tag, and then whenever a value or a quality changes.
+    async def on(
+        self, tags: _tags.Tags, callback: Callable[[Reading], object], *, hz: int = 10
+    ) -> Subscription:
+        """Calls a function in a task: once for each tag, and then whenever a value or a quality
+        changes.
 
         It has the parameters of `labkeeper.Lab.on`, but the callback may be an async function.
 
@@ -255,14 +285,20 @@ class Lab(Shell[_Connection]):
         return Subscription(self, globs, callback, await anext(updates), updates)
 
     async def __getitem__(self, device: str) -> Device:
-        """Returns a device, whose attributes are its tags. It has the parameters of `labkeeper.Lab.__getitem__`.
+        """Returns a device, whose attributes are its tags. It has the parameters of
+        `labkeeper.Lab.__getitem__`.
 
         Examples:
             >>> psu = await lab["furnace/psu-1"]
             >>> (await psu.voltage_setpoint.set(5, wait="verified")).state
             'verified'
         """
-        return cast(Device, await self._execute(with_suggestion(self._session, _devices.find(self._session, device, is_async=True))))
+        return cast(
+            Device,
+            await self._execute(
+                with_suggestion(self._session, _devices.find(self._session, device, is_async=True))
+            ),
+        )
 
     def _ipython_key_completions_(self) -> list[str]:
         return names_for_completion(self)
@@ -338,7 +374,9 @@ class Lab(Shell[_Connection]):
 
 
 class Control(_control.ControlLock):
-    """A control lock for an `async with` block, renewed by a task. Once the lock is lost, writes to its devices raise `ControlLost`."""
+    """A control lock for an `async with` block, renewed by a task. Once the lock is lost, writes to
+    its devices raise `ControlLost`.
+    """
 
     async def __aenter__(self) -> Self:
         await self._session.via.lab._execute(self._acquire())
@@ -356,15 +394,25 @@ class Control(_control.ControlLock):
 
 
 class Subscription(SubscriptionState):
-    """The handle that `Lab.on` returns. As a context manager, it is cancelled at the end of the block."""
+    """The handle that `Lab.on` returns. As a context manager, it is cancelled at the end of the
+    block.
+    """
 
     def __init__(
-        self, lab: Lab, tags: list[str], callback: Callable[[Reading], object], first: Update, updates: AsyncGenerator[Update, None]
+        self,
+        lab: Lab,
+        tags: list[str],
+        callback: Callable[[Reading], object],
+        first: Update,
+        updates: AsyncGenerator[Update, None],
     ) -> None:
         super().__init__(tags, lab._subscriptions)
         self._callback, self._is_calling_back = callback, False
-        self._task = asyncio.create_task(self._run(first, updates), name=f"subscription to {tags[0]}")
-        # This also covers a task that is cancelled before it has started, as when its event loop ends.
+        self._task = asyncio.create_task(
+            self._run(first, updates), name=f"subscription to {tags[0]}"
+        )
+        # This also covers a task that is cancelled before it has started, as when its event loop
+        # ends.
         self._task.add_done_callback(lambda _: self.cancel())
 
     def cancel(self) -> None:
@@ -381,7 +429,8 @@ class Subscription(SubscriptionState):
             self._task.cancel()
 
     async def wait(self, timeout: Duration | None = None) -> bool:
-        """Waits until the subscription is cancelled, and returns whether it is. If an error has ended it, raises that error.
+        """Waits until the subscription is cancelled, and returns whether it is. If an error has
+        ended it, raises that error.
 
         It has the parameters of `labkeeper.Subscription.wait`.
 

@@ -1,4 +1,6 @@
-"""The client's exceptions. They are classified by what is known about the outcome, which determines what the caller can safely do next."""
+"""The client's exceptions. They are classified by what is known about the outcome, which determines
+what the caller can safely do next.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +11,9 @@ if TYPE_CHECKING:
 
 
 class LabError(Exception):
-    """The base error. It has a stable `code` such as "LAB3005", a `message`, a `remedy`, and the affected `command` if there is one."""
+    """The base error. It has a stable `code` such as "LAB3005", a `message`, a `remedy`, and the
+    affected `command` if there is one.
+    """
 
     def __init__(self, message: str, code: str = "", remedy: str = "") -> None:
         super().__init__(message, code, remedy)
@@ -25,13 +29,17 @@ class Rejected(LabError):
 
 
 class ControlLost(Rejected):
-    """The user `by` took or broke the control lock, or the lock expired (`by` is empty). Nothing was written."""
+    """The user `by` took or broke the control lock, or the lock expired (`by` is empty). Nothing
+    was written.
+    """
 
     by: str = ""
 
 
 class Deadlock(Rejected):
-    """An actor has called itself, or an actor that is waiting for it. The message shows the cycle. Nothing was written."""
+    """An actor has called itself, or an actor that is waiting for it. The message shows the cycle.
+    Nothing was written.
+    """
 
 
 class Expired(LabError):
@@ -41,7 +49,9 @@ class Expired(LabError):
 
 
 class Cancelled(LabError):
-    """The command was cancelled before anything was written, or a ramp or a long action was stopped after it had started."""
+    """The command was cancelled before anything was written, or a ramp or a long action was stopped
+    after it had started.
+    """
 
     command: Outcome
 
@@ -57,13 +67,17 @@ class Superseded(LabError):
 
 
 class DeviceFailed(LabError):
-    """The device refused the command, or its counter shows that it did not execute an action whose owner failed."""
+    """The device refused the command, or its counter shows that it did not execute an action whose
+    owner failed.
+    """
 
     command: Outcome
 
 
 class VerifyFailed(LabError):
-    """The device accepted `want`, but reads `got`. If the reading has no value, `got` is its quality."""
+    """The device accepted `want`, but reads `got`. If the reading has no value, `got` is its
+    quality.
+    """
 
     command: Outcome
     want: Value | None = None
@@ -77,21 +91,29 @@ class OutcomeUnknown(LabError):
 
 
 class PartlyWritten(LabError):
-    """A part of `set_and_measure` was not executed, but its other setpoints can take effect. `__cause__` is the error of that part."""
+    """A part of `set_and_measure` was not executed, but its other setpoints can take effect.
+    `__cause__` is the error of that part.
+    """
 
 
 class StillGoing(LabError):
-    """The command is committed, but the wait timed out. Call `error.command.wait(60)` to keep waiting."""
+    """The command is committed, but the wait timed out. Call `error.command.wait(60)` to keep
+    waiting.
+    """
 
     command: Outcome
 
 
 class NotStopped(LabError):
-    """The device could not be stopped, or has not shown that it is at rest. Assume that it is still moving."""
+    """The device could not be stopped, or has not shown that it is at rest. Assume that it is still
+    moving.
+    """
 
 
 class InDoubt(LabError):
-    """The request was sent, but no node responded in time. Call `lab.command(error.command.id)` later for the outcome."""
+    """The request was sent, but no node responded in time. Call `lab.command(error.command.id)`
+    later for the outcome.
+    """
 
 
 class BadQuality(LabError, ValueError):
@@ -99,7 +121,9 @@ class BadQuality(LabError, ValueError):
 
 
 class NoMatchWarning(UserWarning):
-    """A glob or a row of a preset matches no tag, or a search of runs names an unknown parameter."""
+    """A glob or a row of a preset matches no tag, or a search of runs names an unknown
+    parameter.
+    """
 
 
 class PresetWarning(UserWarning):

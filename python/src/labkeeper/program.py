@@ -1,4 +1,6 @@
-"""Drivers without an instrument. They run on their segment's owner, under its lease, and are restarted and taken over like any device."""
+"""Drivers without an instrument. They run on their segment's owner, under its lease, and are
+restarted and taken over like any device.
+"""
 
 from __future__ import annotations
 
@@ -43,28 +45,30 @@ _CONTROL_TAGS = ("progress", "running")
 _UNDELIVERED = ("expired", "cancelled", "failed")
 _REVISION_CONFLICT = "LAB3007"
 _JOURNAL_FULL_GUIDANCE = (
-    "After a takeover, the run would repeat waits and measurements, or fail. Stop it at a safe point, and start a new run."
+    "After a takeover, the run would repeat waits and measurements, or fail. Stop it at a safe "
+    "point, and start a new run."
 )
 
 
 class Computed(Driver):
     """A driver without an instrument: computed tags, or an actor.
 
-    A getter that calls `float(self.lab.get(...))` on a bad input produces a bad sample. An action can assign to `Kept` tags, and its
-    assignments are committed with its result.
+    A getter that calls `float(self.lab.get(...))` on a bad input produces a bad sample. An action
+    can assign to `Kept` tags, and its assignments are committed with its result.
     """
 
     lab: Lab
     """The client for use in getters. Its timeout is the device's timeout."""
-    # The local node is up whenever the program runs. If it is unreachable, the site may have new keys. `Unreachable` therefore ends the
-    # process, and the next process gets the new keys.
+    # The local node is up whenever the program runs. If it is unreachable, the site may have new
+    # keys. `Unreachable` therefore ends the process, and the next process gets the new keys.
     expected = tuple(kind for kind in LabError.__subclasses__() if kind is not Unreachable)
     _hello: Any
     _transactions: Transactions | None = None
     _timers: TimerThread | None = None
 
     def open(self) -> None:
-        """Connects to the node, and restores the kept tags from their setpoints. A subclass's `open` must call this.
+        """Connects to the node, and restores the kept tags from their setpoints. A subclass's
+        `open` must call this.
 
         Examples:
             >>> class Heat(Computed):
@@ -74,17 +78,26 @@ class Computed(Driver):
         """
         self.lab = self._connect(timeout=self._hello.timeout_ms / 1000)
         try:
-            found = self.lab._execute(self.lab._session.read_local("TagService/GetTags", selectors=[self._tag_path("*")]))
+            found = self.lab._execute(
+                self.lab._session.read_local("TagService/GetTags", selectors=[self._tag_path("*")])
+            )
         except Rejected as error:
-            raise ConfigError(f"{error.code} {error.message}; a program authenticates with [drivers] token_file in node.toml") from None
+            raise ConfigError(
+                f"{error.code} {error.message}; a program authenticates with [drivers] token_file "
+                "in node.toml"
+            ) from None
         own_tags = {reading.tag: reading for reading in found.tags}
         for name, member in members(type(self)).items():
             if not isinstance(member, Kept):
                 continue
             if self._tag_path(name) not in own_tags:
-                raise ConfigError(f"the kept tag {name} is not configured; add it with `labkeeper driver tags`")
+                raise ConfigError(
+                    f"the kept tag {name} is not configured; add it with `labkeeper driver tags`"
+                )
             reading = own_tags[self._tag_path(name)]
-            if _is_undelivered(reading) and not (isinstance(self, Program) and name in _CONTROL_TAGS):
+            if _is_undelivered(reading) and not (
+                isinstance(self, Program) and name in _CONTROL_TAGS
+            ):
                 continue
             if (value := _stored_value(member, reading)) is not None:
                 vars(self)[name] = member.plain(value)
@@ -93,7 +106,11 @@ class Computed(Driver):
             self._timers = self._timers or TimerThread(self)
 
     def _sender(self, transactions: Transactions) -> Sender:
-        return Sender(self._hello.device, threading.current_thread() is threading.main_thread(), transactions.time_left())
+        return Sender(
+            self._hello.device,
+            threading.current_thread() is threading.main_thread(),
+            transactions.time_left(),
+        )
 
     def _tag_path(self, name: str) -> str:
         return f"{self._hello.device}/{name}"
@@ -103,25 +120,40 @@ class Computed(Driver):
         with tempfile.NamedTemporaryFile("w") as ca:
             print(hello.authority, file=ca, flush=True)
             actor = f"program {hello.device}"[:100]
-            return ProgramLab(hello.endpoint, actor=actor, token=hello.token, ca=hello.authority and ca.name, **more)
+            return ProgramLab(
+                hello.endpoint,
+                actor=actor,
+                token=hello.token,
+                ca=hello.authority and ca.name,
+                **more,
+            )
 
     def _on_kept_read(self, name: str, current: Value) -> Value:
         return self._transactions.read(name, current) if self._transactions else current
 
     def _store_kept(self, name: str, value: Value) -> None:
         if not (self._transactions and self._transactions.assign(name, value)):
-            places = "a program's run(), or from feature level 4 in an actor's action or timer that is not a stop or a safe value"
-            raise RuntimeError(f"{name} is stored by the site, and can be assigned only in {places}")
+            places = (
+                "a program's run(), or from feature level 4 in an actor's action or timer that is "
+                "not a stop or a safe value"
+            )
+            raise RuntimeError(
+                f"{name} is stored by the site, and can be assigned only in {places}"
+            )
 
 
 def _is_undelivered(reading: Message) -> bool:
-    """Whether a `TagReading` has a setpoint that never took effect, and that no safe value has replaced."""
+    """Whether a `TagReading` has a setpoint that never took effect, and that no safe value has
+    replaced.
+    """
     was_made_safe = enum_name("ReconcileOutcome", reading.drift.outcome) == "driven_safe"
     return enum_name("CommandState", reading.setpoint.state) in _UNDELIVERED and not was_made_safe
 
 
 def _stored_value(member: Kept[Any], reading: Message) -> Any:
-    """Returns the setpoint of a `TagReading`, or the safe value that has replaced it. A restart must not undo the trip of an interlock."""
+    """Returns the setpoint of a `TagReading`, or the safe value that has replaced it. A restart
+    must not undo the trip of an interlock.
+    """
     setpoint = from_value(reading.setpoint.value)
     if enum_name("ReconcileOutcome", reading.drift.outcome) != "driven_safe":
         return setpoint
@@ -131,7 +163,8 @@ def _stored_value(member: Kept[Any], reading: Message) -> Any:
 
 
 def own_tag(actor: Computed, name: str) -> str:
-    """Returns the path of one of an actor's own tags, for a message to itself. One class can serve several devices.
+    """Returns the path of one of an actor's own tags, for a message to itself. One class can serve
+    several devices.
 
     Args:
         actor: The actor, usually `self`.
@@ -158,22 +191,28 @@ class _StepMethod(Protocol):
     @overload
     def __call__(self) -> str: ...
     @overload
-    def __call__(self, name: str, function: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs) -> T: ...
+    def __call__(
+        self, name: str, function: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs
+    ) -> T: ...
 
 
 class _StepTag(Tag[str]):
-    """Calls a function once per run, and stores its JSON result. A replay returns the stored result.
+    """Calls a function once per run, and stores its JSON result. A replay returns the stored
+    result.
 
     Without arguments, it is the getter of the tag `step`, which describes the current step.
 
     Args:
-        *arguments: The function's arguments. They follow the step's name, which is unique in the run, and the function.
+        *arguments: The function's arguments. They follow the step's name, which is unique in the
+            run, and the function.
         **keywords: The function's keyword arguments.
 
     Examples:
         >>> class Adjust(Program):
         ...     def run(self, lab):
-        ...         volts = self.step("measure", lambda: float(lab.measure("furnace/psu-1/voltage")))
+        ...         volts = self.step(
+        ...             "measure", lambda: float(lab.measure("furnace/psu-1/voltage"))
+        ...         )
         ...         self.once("double", lab.set, "furnace/psu-1/voltage_setpoint", 2 * volts)
         >>> run_program(Adjust, tags={"furnace/psu-1/voltage": 3.0}).writes[0].value
         6.0
@@ -186,34 +225,46 @@ class _StepTag(Tag[str]):
             if not arguments and not keywords:
                 return getter()
             if len(arguments) < 2 or not callable(arguments[1]):
-                raise TypeError('step() takes a name and a function, such as self.step("R", lambda: float(lab.measure(tag)))')
-            return program._current_run().step(str(arguments[0]), partial(arguments[1], *arguments[2:], **keywords))
+                raise TypeError(
+                    'step() takes a name and a function, such as self.step("R", lambda: '
+                    "float(lab.measure(tag)))"
+                )
+            return program._current_run().step(
+                str(arguments[0]), partial(arguments[1], *arguments[2:], **keywords)
+            )
 
         step.__doc__ = _StepTag.__doc__
         return cast(_StepMethod, step)
 
 
 class Program(Computed):
-    """A procedure. `lab.start_run` starts or queues a run. So does setting the tag `running` to true, without a queue.
+    """A procedure. `lab.start_run` starts or queues a run. So does setting the tag `running` to
+    true, without a queue.
 
-    After a crash or a takeover, `run` is called again from the start. Each `once`, `step`, `until` and `sleep` that has finished then
-    returns at once, with the result in the run's journal. A run that differs from its journal is cleaned up, and fails. A run reads the
-    parameters of its start, the values that its other kept tags had then, and its own assignments.
+    After a crash or a takeover, `run` is called again from the start. Each `once`, `step`, `until`
+    and `sleep` that has finished then returns at once, with the result in the run's journal. A run
+    that differs from its journal is cleaned up, and fails. A run reads the parameters of its start,
+    the values that its other kept tags had then, and its own assignments.
     """
 
     running = Kept(False, description="True starts a run, false stops it")
     progress = Kept("", description="The program's checkpoint of its last run")
     cleanup_timeout: Duration = "1min"
-    """How long a run may still wait after a stop. The default is enough to switch off and verify a few devices."""
+    """How long a run may still wait after a stop. The default is enough to switch off and verify a
+    few devices.
+    """
     resume_after_code_change: bool = False
-    """Whether this code may continue a run that other code has started. Otherwise such a run is cleaned up, and fails."""
+    """Whether this code may continue a run that other code has started. Otherwise such a run is
+    cleaned up, and fails.
+    """
     _active_run: Run | None = None
     _checkpoint_error = ""
     _may_have_open_journal = True
     _worker: threading.Thread | None = None
 
     def run(self, lab: Lab) -> None:
-        """The procedure. It must send commands through `once`, measure through `step`, and wait through `until` and `sleep`.
+        """The procedure. It must send commands through `once`, measure through `step`, and wait
+        through `until` and `sleep`.
 
         Args:
             lab: The client for this run.
@@ -229,7 +280,10 @@ class Program(Computed):
             >>> [write.value for write in run_program(Anneal, stop_after="1h").writes]
             [600, 20]
         """
-        raise NotImplementedError(f"{type(self).__name__} has no run(self, lab); for computed tags only, derive from Computed")
+        raise NotImplementedError(
+            f"{type(self).__name__} has no run(self, lab); for computed tags only, derive from "
+            "Computed"
+        )
 
     @tag
     def state(self) -> str:
@@ -245,27 +299,57 @@ class Program(Computed):
     def _describe_step(self) -> str:
         """The current step, or the reason for the failure"""
         run = self._active_run
-        activity = f"{'(the run journal is full) ' if run.journal.is_full else ''}{run.activity}" if run else ""
+        activity = (
+            f"{'(the run journal is full) ' if run.journal.is_full else ''}{run.activity}"
+            if run
+            else ""
+        )
         if run and run.journal.is_suspended:
             activity = f"(waiting after an outage) {activity}".strip()
-        return truncate(self._checkpoint_error or self._read_checkpoint()[2] or activity, _TEXT_BYTES_MAX)
+        return truncate(
+            self._checkpoint_error or self._read_checkpoint()[2] or activity, _TEXT_BYTES_MAX
+        )
 
     step = _StepTag(_describe_step, {})
 
-    @tag(alarms=[{"name": "run", "type": "equals", "value": True, "priority": "high", "guidance": "Read the program's tag step."}])
+    @tag(
+        alarms=[
+            {
+                "name": "run",
+                "type": "equals",
+                "value": True,
+                "priority": "high",
+                "guidance": "Read the program's tag step.",
+            }
+        ]
+    )
     def failed(self) -> bool:
         """Whether the last run has failed, or the checkpoint cannot be stored"""
         return bool(self._checkpoint_error) or self.state() == "failed"
 
-    # This is not part of `failed`, because an alarm that stays active for the rest of the run would hide a later failure.
-    @tag(alarms=[{"name": "run", "type": "equals", "value": True, "priority": "medium", "guidance": _JOURNAL_FULL_GUIDANCE}])
+    # This is not part of `failed`, because an alarm that stays active for the rest of the run would
+    # hide a later failure.
+    @tag(
+        alarms=[
+            {
+                "name": "run",
+                "type": "equals",
+                "value": True,
+                "priority": "medium",
+                "guidance": _JOURNAL_FULL_GUIDANCE,
+            }
+        ]
+    )
     def journal_full(self) -> bool:
         """Whether the current run has filled its journal, so that it cannot be resumed exactly"""
         run = self._active_run
         return run is not None and run.journal.is_full
 
-    def once(self, name: str, deed: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs) -> T:
-        """Calls `lab.set` or `lab.run` once per run, even across restarts. A replay returns the outcome of the first call.
+    def once(
+        self, name: str, deed: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs
+    ) -> T:
+        """Calls `lab.set` or `lab.run` once per run, even across restarts. A replay returns the
+        outcome of the first call.
 
         Args:
             name: The step's name, which is unique in the run.
@@ -284,7 +368,10 @@ class Program(Computed):
             inspect.signature(deed).bind_partial(key="", check=True)
         except TypeError:
             example = 'self.once("heat", lab.set, tag, 200)'
-            raise TypeError(f"once() takes a name, a function with key= and check=, and its arguments, such as {example}") from None
+            raise TypeError(
+                "once() takes a name, a function with key= and check=, and its arguments, such as "
+                f"{example}"
+            ) from None
         return cast(T, self._current_run().once(str(name), deed, arguments, keywords))
 
     def until(
@@ -303,20 +390,25 @@ class Program(Computed):
 
         It has the parameters of `labkeeper.Lab.until`, except `progress`.
 
-        A replay keeps that value, and the first deadline. If the wait has not finished, a restart or takeover starts `lasting` again. A
-        correction of the site time does not.
+        A replay keeps that value, and the first deadline. If the wait has not finished, a restart
+        or takeover starts `lasting` again. A correction of the site time does not.
 
         Examples:
             >>> class PumpDown(Program):
             ...     def run(self, lab):
-            ...         self.until("vacuum/stand-1/gauge_low", below=0.01, lasting="1min", timeout="1h")
+            ...         self.until(
+            ...             "vacuum/stand-1/gauge_low", below=0.01, lasting="1min", timeout="1h"
+            ...         )
             >>> run_program(PumpDown, tags={"vacuum/stand-1/gauge_low": 0.005}).state
             'done'
         """
-        return self._current_run().until(tag, Condition(holds, near, within, above, below), lasting, timeout)
+        return self._current_run().until(
+            tag, Condition(holds, near, within, above, below), lasting, timeout
+        )
 
     def record(self, row: Mapping[str, Any] | None = None, /, **values: Any) -> None:
-        """Adds a row to the run's data. It is acknowledged before the next step begins, and a replay does not add it again.
+        """Adds a row to the run's data. It is acknowledged before the next step begins, and a
+        replay does not add it again.
 
         It has the parameters of `labkeeper.Recording.record`.
 
@@ -324,8 +416,16 @@ class Program(Computed):
             >>> class Curve(Program):
             ...     def run(self, lab):
             ...         for volts in (1, 2):
-            ...             self.once(f"set {volts}", lab.set, "furnace/psu-1/voltage_setpoint", volts, wait="verified")
-            ...             self.record(bias=(volts, "V"), voltage=lab.measure("furnace/psu-1/voltage"))
+            ...             self.once(
+            ...                 f"set {volts}",
+            ...                 lab.set,
+            ...                 "furnace/psu-1/voltage_setpoint",
+            ...                 volts,
+            ...                 wait="verified",
+            ...             )
+            ...             self.record(
+            ...                 bias=(volts, "V"), voltage=lab.measure("furnace/psu-1/voltage")
+            ...             )
             >>> run_program(Curve, kill_at="each step").rows
             [{'bias': 1, 'voltage': 1}, {'bias': 2, 'voltage': 2}]
         """
@@ -363,7 +463,9 @@ class Program(Computed):
 
     def _current_run(self) -> Run:
         if self._active_run is None:
-            raise RuntimeError("record, once, step, until and sleep can be called only during a run")
+            raise RuntimeError(
+                "record, once, step, until and sleep can be called only during a run"
+            )
         return self._active_run
 
     def _on_request(self, request: Call) -> Call | bytes:
@@ -379,7 +481,9 @@ class Program(Computed):
         return run.read_kept(name, current) if run else current
 
     def _read_parameters(self, given: Mapping[str, Value]) -> dict[str, Value]:
-        """Returns the given or else the current values of the kept tags, including setpoints that are not yet written to this process."""
+        """Returns the given or else the current values of the kept tags, including setpoints that
+        are not yet written to this process.
+        """
         values: dict[str, Any] = {}
         for name, member in members(type(self)).items():
             if isinstance(member, Kept) and name in given:
@@ -387,18 +491,24 @@ class Program(Computed):
             elif isinstance(member, Kept) and name not in _CONTROL_TAGS:
                 setpoint = self._read_setpoint(name)
                 is_pending = setpoint and setpoint.state in ("committed", "dispatched")
-                values[name] = member.plain(setpoint.value if is_pending else vars(self).get(name, member.default))
+                values[name] = member.plain(
+                    setpoint.value if is_pending else vars(self).get(name, member.default)
+                )
         return values
 
     def _read_checkpoint(self) -> list[str]:
-        """Returns the checkpoint's fields: the state, the id of the command that set `running`, and a message."""
+        """Returns the checkpoint's fields: the state, the id of the command that set `running`, and
+        a message.
+        """
         return [*self.progress.split(" ", 2), "", ""][:3]
 
     def _store_checkpoint(self, state: str, run: str, message: str = "") -> None:
         self.progress = truncate(f"{state} {run} {message}".strip(), _TEXT_BYTES_MAX)
 
     def _store_kept(self, name: str, value: Value) -> None:
-        """Stores a kept tag as a setpoint. The attribute changes when the node writes the setpoint back to this process."""
+        """Stores a kept tag as a setpoint. The attribute changes when the node writes the setpoint
+        back to this process.
+        """
         if threading.current_thread() is not self._worker:
             super()._store_kept(name, value)
         if (run := self._active_run) and name not in _CONTROL_TAGS:
@@ -407,14 +517,25 @@ class Program(Computed):
             self._set_throttled(name, value)
 
     def _set_throttled(self, name: str, value: Value) -> None:
-        while (left := self._stored_at.get(name, -math.inf) + KEEP_EVERY_S - self._lab._monotonic()) > 0:
+        while (
+            left := self._stored_at.get(name, -math.inf) + KEEP_EVERY_S - self._lab._monotonic()
+        ) > 0:
             self._lab._pause(left)
         self._stored_at[name] = self._lab._monotonic()
         self._set(name, value)
 
     def _set(self, name: str, value: Value, **more: Any) -> None:
         with contextlib.suppress(Superseded):
-            retry(partial(self._lab.set, self._tag_path(name), value, wait="written", key=str(uuid.uuid4()), **more))
+            retry(
+                partial(
+                    self._lab.set,
+                    self._tag_path(name),
+                    value,
+                    wait="written",
+                    key=str(uuid.uuid4()),
+                    **more,
+                )
+            )
 
     def _read_setpoint(self, name: str = "running") -> Any:
         return retry(partial(self._lab.read, self._tag_path(name))).setpoint
@@ -436,17 +557,23 @@ class Program(Computed):
             except LabError as error:
                 self._may_have_open_journal = True
                 is_conflict = error.code in (_REVISION_CONFLICT, STALE_WRITER)
-                self._checkpoint_error = "" if is_conflict else f"its own tags cannot be set: {error}"
+                self._checkpoint_error = (
+                    "" if is_conflict else f"its own tags cannot be set: {error}"
+                )
                 time.sleep(KEEP_EVERY_S)
             time.sleep(POLL_EVERY_S)
 
     def _store_ending(self, state: str, message: str) -> None:
         run = self._active_run
-        self._store_checkpoint(state, run.last_start if run else self._read_checkpoint()[1], message)
+        self._store_checkpoint(
+            state, run.last_start if run else self._read_checkpoint()[1], message
+        )
         self._active_run = None
 
     def _run_if_requested(self) -> tuple[str, str] | None:
-        """Resumes an interrupted run, or starts a requested one. Returns its final state and message, or `None` if there was no run."""
+        """Resumes an interrupted run, or starts a requested one. Returns its final state and
+        message, or `None` if there was no run.
+        """
         state, run_id, _ = self._read_checkpoint()
         is_resumed = has_checkpoint = state == "running"
         if not has_checkpoint:
@@ -454,7 +581,8 @@ class Program(Computed):
                 run_id, is_resumed = found
             elif not (run_id := self._take_start(finished=run_id)):
                 return None
-        # The journal is opened before the checkpoint is stored. A resumed run without a journal has therefore never had one.
+        # The journal is opened before the checkpoint is stored. A resumed run without a journal has
+        # therefore never had one.
         run = Run(self, self._lab, run_id, is_resumed=is_resumed)
         if not has_checkpoint:
             self._store_checkpoint("running", run_id)
@@ -462,7 +590,9 @@ class Program(Computed):
         return run.execute()
 
     def _find_open_journal(self) -> tuple[str, bool] | None:
-        """Returns the id of an unfinished run without a checkpoint, and whether it has begun. Such a run would keep the program busy."""
+        """Returns the id of an unfinished run without a checkpoint, and whether it has begun. Such
+        a run would keep the program busy.
+        """
         if not self._may_have_open_journal:
             return None
         run = read_last_run(self._lab, self._hello.device).run
@@ -472,14 +602,20 @@ class Program(Computed):
         return run.id, any(step.kind != "parameter" for step in run.steps)
 
     def _take_start(self, finished: str) -> str:
-        """Returns the id of a `running = true` command that asks for a new run. Otherwise it resets `running`, and returns no id."""
+        """Returns the id of a `running = true` command that asks for a new run. Otherwise it resets
+        `running`, and returns no id.
+        """
         if not (self.running and (start := self._read_setpoint()) and start.value):
             return ""
-        # An earlier `running = false` may still be on its way to this process, and would stop the new run.
+        # An earlier `running = false` may still be on its way to this process, and would stop the
+        # new run.
         if start.state in ("committed", "dispatched"):
             return ""
         is_dead = start.command_id == finished or start.state in _UNDELIVERED
-        if is_dead or start.command_id == read_last_run(self._lab, self._hello.device).finished_start:
+        if (
+            is_dead
+            or start.command_id == read_last_run(self._lab, self._hello.device).finished_start
+        ):
             self._set("running", False, if_revision=start.revision)
             return ""
         return str(start.command_id)

@@ -17,11 +17,14 @@ try:
     import pyarrow
     import pyarrow.parquet
 except ModuleNotFoundError as error:
-    raise ModuleNotFoundError(f"labkeeper.recording needs {error.name}: pip install 'labkeeper[arrow]'", name=error.name) from None
+    raise ModuleNotFoundError(
+        f"labkeeper.recording needs {error.name}: pip install 'labkeeper[arrow]'", name=error.name
+    ) from None
 
 __all__ = ["ArrayRecorder"]
 
-# A file is written when the arrays that wait for it reach this size, which is twice the size of the largest array.
+# A file is written when the arrays that wait for it reach this size, which is twice the size of the
+# largest array.
 FILE_BYTES_MAX = 64 << 20
 _COLUMNS = ("tag", "time", "unit", "quality", "x", "shape", "values")
 
@@ -35,11 +38,12 @@ class _Row(NamedTuple):
 class ArrayRecorder:
     """Writes arrays to `DIRECTORY/SEGMENT/DEVICE/TAG/*.parquet`, with one row for each array.
 
-    A file gets its name only when it is complete and on disk, and it is never changed. A crash therefore loses only the rows that wait for
-    their file. With the default of one row per file, no row waits after `add` has returned. Use it from one thread.
+    A file gets its name only when it is complete and on disk, and it is never changed. A crash
+    therefore loses only the rows that wait for their file. With the default of one row per file, no
+    row waits after `add` has returned. Use it from one thread.
 
-    A program has no working directory of its own. With a relative directory, its rows are therefore recorded in its run, as by
-    `Program.record`, with one column for each tag.
+    A program has no working directory of its own. With a relative directory, its rows are therefore
+    recorded in its run, as by `Program.record`, with one column for each tag.
 
     Args:
         directory: The top folder. It is created if it is missing.
@@ -67,25 +71,36 @@ class ArrayRecorder:
         self.flush()
 
     def add(self, reading: Reading, /, **columns: Value | Reading) -> None:
-        """Adds an array. An exact repetition of the tag's previous row is skipped. Raises `BadQuality` if the reading is bad.
+        """Adds an array. An exact repetition of the tag's previous row is skipped. Raises
+        `BadQuality` if the reading is bad.
 
         Args:
-            reading: A reading from `lab.measure` or `lab.array`. A scalar one is stored as one element with an empty shape.
+            reading: A reading from `lab.measure` or `lab.array`. A scalar one is stored as one
+                element with an empty shape.
             **columns: Further values of its row, such as a temperature or its reading.
 
         Examples:
-            >>> ArrayRecorder("spectra").add(lab.measure("hall/spec/spectrum"), temperature=4.2, sample="A7")
+            >>> ArrayRecorder("spectra").add(
+            ...     lab.measure("hall/spec/spectrum"), temperature=4.2, sample="A7"
+            ... )
         """
         if reserved := sorted(columns.keys() & _COLUMNS):
-            raise ValueError(f"the recorder writes the column {reserved[0]} itself; choose another name")
-        values, tag = {name: _column_value(name, value) for name, value in columns.items()}, reading.tag
+            raise ValueError(
+                f"the recorder writes the column {reserved[0]} itself; choose another name"
+            )
+        values, tag = (
+            {name: _column_value(name, value) for name, value in columns.items()},
+            reading.tag,
+        )
         if not self.directory.is_absolute() and (run := recording_run()):
             if self._last_added.get(tag) != (reading.time, values):
                 run.record_row({tag: reading, **columns})
                 self._last_added[tag] = reading.time, values
             return
         array = (
-            reading.to_numpy().copy() if reading.is_array or hasattr(reading.value, "shape") else numpy.array(_column_value(tag, reading))
+            reading.to_numpy().copy()
+            if reading.is_array or hasattr(reading.value, "shape")
+            else numpy.array(_column_value(tag, reading))
         )
         row = _Row(reading, array, values)
         if self._last_added.get(tag) != (reading.time, values):
@@ -94,7 +109,10 @@ class ArrayRecorder:
             self._waiting.setdefault(tag, []).append(row)
             self._last_added[tag] = reading.time, values
         rows = self._waiting.get(tag, [])
-        if len(rows) >= self._rows_per_file or sum(row.array.nbytes for row in rows) >= FILE_BYTES_MAX:
+        if (
+            len(rows) >= self._rows_per_file
+            or sum(row.array.nbytes for row in rows) >= FILE_BYTES_MAX
+        ):
             self._write(tag)
 
     def flush(self) -> None:
@@ -131,27 +149,42 @@ class ArrayRecorder:
         self._warn_if_columns_differ(folder, _column_types(table.schema))
 
     def _warn_if_columns_differ(self, folder: Path, types: dict[str, Any]) -> None:
-        """DuckDB and pandas apply the schema of a folder's first file to all files. They drop other columns, and DuckDB rounds numbers."""
+        """DuckDB and pandas apply the schema of a folder's first file to all files. They drop other
+        columns, and DuckDB rounds numbers.
+        """
         if folder not in self._first_types:
-            with contextlib.suppress(OSError, ValueError):  # An unreadable older file must not stop the recording.
-                self._first_types[folder] = _column_types(pyarrow.parquet.read_schema(min(folder.glob("*.parquet"))))
+            # An unreadable older file must not stop the recording.
+            with contextlib.suppress(OSError, ValueError):
+                self._first_types[folder] = _column_types(
+                    pyarrow.parquet.read_schema(min(folder.glob("*.parquet")))
+                )
         first = self._first_types.setdefault(folder, types)
         if changed := sorted(name for name in first | types if first.get(name) != types.get(name)):
             warnings.warn(
-                f"the files in {folder} differ in these columns: {', '.join(changed)}. All rows are saved, but readers may drop or round "
-                "values. Record to a new directory, or read with DuckDB's read_parquet(..., union_by_name=true)",
+                f"the files in {folder} differ in these columns: {', '.join(changed)}. All rows "
+                "are saved, but readers may drop or round values. Record to a new directory, or "
+                "read with DuckDB's read_parquet(..., union_by_name=true)",
                 stacklevel=4,
             )
 
 
 def _column_value(name: str, value: Any) -> Value:
-    """Converts an integer to a float if that is exact, so that a scan over 0, 0.5 and 1 has one column type in all its files."""
+    """Converts an integer to a float if that is exact, so that a scan over 0, 0.5 and 1 has one
+    column type in all its files.
+    """
     if isinstance(value, Reading) and not value.is_array:
         value = value.checked()
     plain = value.item() if hasattr(value, "item") else value
     if not isinstance(plain, Value):
-        raise TypeError(f"the column {name} must be a bool, a number, a str or a scalar reading, not {type(value).__name__}")
-    return float(plain) if isinstance(plain, int) and not isinstance(plain, bool) and abs(plain) <= 2**53 else plain
+        raise TypeError(
+            f"the column {name} must be a bool, a number, a str or a scalar reading, not "
+            f"{type(value).__name__}"
+        )
+    return (
+        float(plain)
+        if isinstance(plain, int) and not isinstance(plain, bool) and abs(plain) <= 2**53
+        else plain
+    )
 
 
 def _column_types(schema: Any) -> dict[str, Any]:
@@ -159,7 +192,9 @@ def _column_types(schema: Any) -> dict[str, Any]:
 
 
 def _schema_key(row: _Row) -> object:
-    return row.array.dtype.kind == "U" or row.array.dtype, {name: type(value) for name, value in row.columns.items()}
+    return row.array.dtype.kind == "U" or row.array.dtype, {
+        name: type(value) for name, value in row.columns.items()
+    }
 
 
 def _to_table(rows: list[_Row]) -> Any:
@@ -167,14 +202,18 @@ def _to_table(rows: list[_Row]) -> Any:
     element = pyarrow.from_numpy_dtype(rows[0].array.dtype)
     table = {
         "tag": [reading.tag for reading in readings],
-        "time": pyarrow.array([reading.time for reading in readings], pyarrow.timestamp("us", "UTC")),
+        "time": pyarrow.array(
+            [reading.time for reading in readings], pyarrow.timestamp("us", "UTC")
+        ),
         "unit": [reading.unit for reading in readings],
         "quality": [reading.quality for reading in readings],
         "x": [reading.x for reading in readings],
         "shape": pyarrow.array([row.array.shape for row in rows], pyarrow.list_(pyarrow.uint32())),
         "values": pyarrow.array([row.array.ravel() for row in rows], pyarrow.list_(element)),
     }
-    return pyarrow.table(table | {name: [row.columns[name] for row in rows] for name in rows[0].columns})
+    return pyarrow.table(
+        table | {name: [row.columns[name] for row in rows] for name in rows[0].columns}
+    )
 
 
 def _sync_directory(path: Path) -> None:

@@ -1,4 +1,6 @@
-"""Results with many samples. Samples stay raw numbers until they are accessed, and convert to data frames without an object per sample."""
+"""Results with many samples. Samples stay raw numbers until they are accessed, and convert to data
+frames without an object per sample.
+"""
 
 from __future__ import annotations
 
@@ -18,10 +20,12 @@ if TYPE_CHECKING:
     import polars
     import pyarrow
 
-# A sample as in `TagColumns`: time in ns, number, kind, quality, and the text of a value that does not fit a float.
+# A sample as in `TagColumns`: time in ns, number, kind, quality, and the text of a value that does
+# not fit a float.
 RawSample = tuple[int, float, int, int, str | None]
 KINDS = {None: 0, "boolean": 1, "integer": 2, "unsigned": 3, "number": 4, "text": 5}
-# Qualities that only the client uses. They are numbered down from 255, so they do not collide with a node's.
+# Qualities that only the client uses. They are numbered down from 255, so they do not collide with
+# a node's.
 GAP, DISCONNECTED, WRITE_ONLY = 255, 254, 253
 _OWN_QUALITIES = {GAP: "bad:gap", DISCONNECTED: "bad:disconnected", WRITE_ONLY: "bad:write_only"}
 
@@ -39,12 +43,15 @@ class ColumnIndex:
 
 
 class _Table:
-    """A table with one row per sample: tag, time (UTC), value (NaN if bad), unit and quality, plus text if any value is not a number."""
+    """A table with one row per sample: tag, time (UTC), value (NaN if bad), unit and quality, plus
+    text if any value is not a number.
+    """
 
     def to_pandas(self) -> pandas.DataFrame:
         """Returns a pandas frame with one row per sample. It needs `labkeeper[pandas]`.
 
-        The columns are tag, time (UTC), value (NaN if bad), unit and quality, plus text if any value is not a number.
+        The columns are tag, time (UTC), value (NaN if bad), unit and quality, plus text if any
+        value is not a number.
 
         Examples:
             >>> list(lab.read_all("cryo/*/flow").to_pandas().columns)
@@ -77,7 +84,9 @@ class _Table:
             for package in (*packages, "numpy"):
                 importlib.import_module(package)
         except ModuleNotFoundError as error:
-            message = f"{method or f'to_{extra}'}() needs {error.name}: pip install 'labkeeper[{extra}]'"
+            message = (
+                f"{method or f'to_{extra}'}() needs {error.name}: pip install 'labkeeper[{extra}]'"
+            )
             raise ModuleNotFoundError(message, name=error.name) from None
         return importlib.import_module(".frames", __package__)
 
@@ -90,7 +99,8 @@ class Readings(_Table, Mapping[str, Reading]):
 
     def __init__(self, cells: dict[str, RawSample], about: Mapping[str, dict[str, Any]]) -> None:
         self._cells, self._metadata = cells, about
-        # The same samples in their wire format, if they arrived in one message. This is the fast path to a data frame.
+        # The same samples in their wire format, if they arrived in one message. This is the fast
+        # path to a data frame.
         self._packed: tuple[_wire.Message, ColumnIndex] | None = None
 
     def __getstate__(self) -> dict[str, Any]:
@@ -119,7 +129,10 @@ class Readings(_Table, Mapping[str, Reading]):
 
     def __repr__(self) -> str:
         lines = [f"\n  {self[tag]}" for tag in list(self)[:50]]
-        return f"<{type(self).__name__} of {len(self)} tags{''.join(lines)}{' ...' if len(lines) < len(self) else ''}>"
+        return (
+            f"<{type(self).__name__} of {len(self)} "
+            f"tags{''.join(lines)}{' ...' if len(lines) < len(self) else ''}>"
+        )
 
     def _repr_html_(self) -> str:
         return readings_html(self.values(), len(self))
@@ -131,13 +144,20 @@ class Readings(_Table, Mapping[str, Reading]):
 class Update(Readings):
     """The newest reading of each tag that has changed since the previous update.
 
-    The first update, and the first after a change of node, has all tags. `skipped` counts the samples that newer ones have replaced since
-    the watch began. `removed` lists the tags that were removed from the site. `connected` is false if no node responds, and every tag is
-    then "bad:disconnected".
+    The first update, and the first after a change of node, has all tags. `skipped` counts the
+    samples that newer ones have replaced since the watch began. `removed` lists the tags that were
+    removed from the site. `connected` is false if no node responds, and every tag is then
+    "bad:disconnected".
     """
 
     def __init__(
-        self, cells: dict[str, RawSample], about: Mapping[str, dict[str, Any]], skipped: int, removed: tuple[str, ...], *, connected: bool
+        self,
+        cells: dict[str, RawSample],
+        about: Mapping[str, dict[str, Any]],
+        skipped: int,
+        removed: tuple[str, ...],
+        *,
+        connected: bool,
     ) -> None:
         super().__init__(cells, about)
         self.skipped, self.removed, self.connected = skipped, removed, connected
@@ -157,13 +177,18 @@ class Gap:
 class History(_Table):
     """Recorded samples, ordered by tag and time.
 
-    In a data frame, each of the `gaps` starts with a row of NaN, so that a plot draws no line across it. If the rows are intervals, the
-    value is their mean, and there are `min` and `max` columns.
+    In a data frame, each of the `gaps` starts with a row of NaN, so that a plot draws no line
+    across it. If the rows are intervals, the value is their mean, and there are `min` and `max`
+    columns.
     """
 
-    def __init__(self, stretches: Sequence[_wire.Message], *, span_ms: tuple[int, int] | None = None) -> None:
+    def __init__(
+        self, stretches: Sequence[_wire.Message], *, span_ms: tuple[int, int] | None = None
+    ) -> None:
         self._tag_histories, self._span_ms = stretches, span_ms
-        self.tags: tuple[str, ...] = tuple(dict.fromkeys(tag_history.tag for tag_history in self._tag_histories))
+        self.tags: tuple[str, ...] = tuple(
+            dict.fromkeys(tag_history.tag for tag_history in self._tag_histories)
+        )
         self.gaps = tuple(
             Gap(
                 tag_history.tag,
@@ -177,10 +202,11 @@ class History(_Table):
         )
 
     def wide(self, every: Duration) -> pandas.DataFrame:
-        """Returns a pandas frame with one column per tag, and one row at each multiple of `every` in the queried period.
+        """Returns a pandas frame with one column per tag, and one row at each multiple of `every`
+        in the queried period.
 
-        A cell has the tag's latest value at that time. It is NaN from a bad sample or the start of a gap until the next usable sample.
-        `frame.attrs["units"]` maps each tag to its unit.
+        A cell has the tag's latest value at that time. It is NaN from a bad sample or the start of
+        a gap until the next usable sample. `frame.attrs["units"]` maps each tag to its unit.
 
         Args:
             every: The interval between two rows, a whole number of milliseconds.
@@ -191,17 +217,27 @@ class History(_Table):
         """
         every_ms = seconds(every) * 1e3
         if every_ms < 0.5 or abs(every_ms - round(every_ms)) > 1e-6:
-            raise ValueError(f"every={every!r}: expected a whole number of milliseconds, and at least one")
+            raise ValueError(
+                f"every={every!r}: expected a whole number of milliseconds, and at least one"
+            )
         return self._frames("pandas", "pandas", method="wide").to_wide(self, round(every_ms))
 
     def _repr_html_(self) -> str:
         rows: Counter[str] = Counter()
         for tag_history in self._tag_histories:
             rows[tag_history.tag] += len(tag_history.quality)
-        units, gaps = {one.tag: one.unit for one in self._tag_histories}, Counter(gap.tag for gap in self.gaps)
+        units, gaps = (
+            {one.tag: one.unit for one in self._tag_histories},
+            Counter(gap.tag for gap in self.gaps),
+        )
         period = " to ".join(f"{from_ms(time):%Y-%m-%d %H:%M:%S}" for time in self._span_ms or ())
         cells = ((tag, units[tag], rows[tag], gaps[tag]) for tag in self.tags)
-        return _html.table(("tag", "unit", "rows", "gaps"), cells, len(self.tags), f"History from {period} UTC" if period else "History")
+        return _html.table(
+            ("tag", "unit", "rows", "gaps"),
+            cells,
+            len(self.tags),
+            f"History from {period} UTC" if period else "History",
+        )
 
     def __len__(self) -> int:
         return sum(len(tag_history.quality) for tag_history in self._tag_histories)
@@ -210,11 +246,17 @@ class History(_Table):
         return f"<History of {len(self.tags)} tags: {len(self)} rows, {len(self.gaps)} gaps>"
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _unpickled, ([tag_history.SerializeToString() for tag_history in self._tag_histories], self._span_ms)
+        return _unpickled, (
+            [tag_history.SerializeToString() for tag_history in self._tag_histories],
+            self._span_ms,
+        )
 
 
 def _unpickled(tag_histories: list[bytes], span_ms: tuple[int, int] | None = None) -> History:
-    return History([_wire.pb.TagHistory.FromString(tag_history) for tag_history in tag_histories], span_ms=span_ms)
+    return History(
+        [_wire.pb.TagHistory.FromString(tag_history) for tag_history in tag_histories],
+        span_ms=span_ms,
+    )
 
 
 def _value(number: float, kind: int, text: str | None) -> Value | None:

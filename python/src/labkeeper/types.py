@@ -1,4 +1,6 @@
-"""The immutable result types of `labkeeper` and `labkeeper.aio`. With the latter, methods that contact the site must be awaited."""
+"""The immutable result types of `labkeeper` and `labkeeper.aio`. With the latter, methods that
+contact the site must be awaited.
+"""
 
 from __future__ import annotations
 
@@ -40,12 +42,18 @@ CommandState = Literal[
 def _is_same(left: Any, right: Any) -> bool:
     """Compares two fields as a tuple would, so that a reading with NaN equals itself."""
     if hasattr(left, "shape") and hasattr(right, "shape"):
-        return bool((left.dtype, left.shape, left.tobytes()) == (right.dtype, right.shape, right.tobytes()))
-    return left is right or (hasattr(left, "shape") == hasattr(right, "shape") and bool(left == right))
+        return bool(
+            (left.dtype, left.shape, left.tobytes()) == (right.dtype, right.shape, right.tobytes())
+        )
+    return left is right or (
+        hasattr(left, "shape") == hasattr(right, "shape") and bool(left == right)
+    )
 
 
 class Via:
-    """A reference to the client that returned an object. It is dropped when the object is pickled, for example for another process."""
+    """A reference to the client that returned an object. It is dropped when the object is pickled,
+    for example for another process.
+    """
 
     def __init__(self, lab: Any = None) -> None:
         self._lab = lab
@@ -53,7 +61,10 @@ class Via:
     @property
     def lab(self) -> Any:
         if self._lab is None:
-            raise RuntimeError("this copy has no connection: fetch the object again, for example with lab.command(id)")
+            raise RuntimeError(
+                "this copy has no connection: fetch the object again, for example with "
+                "lab.command(id)"
+            )
         return self._lab
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -88,7 +99,9 @@ class Setpoint:
 
 @dataclass(frozen=True)
 class RampStatus:
-    """A setpoint that is approached in steps. `state` is "ramping", "held", "stopping", "stopped" or "done"."""
+    """A setpoint that is approached in steps. `state` is "ramping", "held", "stopping", "stopped"
+    or "done".
+    """
 
     state: str
     target: Value | None
@@ -101,9 +114,10 @@ class RampStatus:
 class Reading(Arithmetic):
     """A tag's latest sample.
 
-    `float`, `int`, `bool`, a format such as ".2f", arithmetic, comparisons and NumPy all use its value. If the quality is bad, they raise
-    `BadQuality`, and `value` is the last good value. Two readings are equal only if all their fields are equal. They can be added,
-    subtracted and ordered only if their units do not differ.
+    `float`, `int`, `bool`, a format such as ".2f", arithmetic, comparisons and NumPy all use its
+    value. If the quality is bad, they raise `BadQuality`, and `value` is the last good value. Two
+    readings are equal only if all their fields are equal. They can be added, subtracted and ordered
+    only if their units do not differ.
     """
 
     tag: str
@@ -121,7 +135,9 @@ class Reading(Arithmetic):
     labels: Mapping[int, str] = field(repr=False, hash=False)
     ramp: RampStatus | None = field(repr=False)
     is_array: bool = field(default=False, repr=False)
-    """Whether the tag is an array. `value` is then a NumPy array from `measure` and `array`, and a short summary from other calls."""
+    """Whether the tag is an array. `value` is then a NumPy array from `measure` and `array`, and a
+    short summary from other calls.
+    """
     x: str = field(default="", repr=False)
     """The array tag that holds the x values of this array; empty if there is none."""
     parameters: tuple[str, ...] = field(default=(), repr=False, kw_only=True)
@@ -157,11 +173,15 @@ class Reading(Arithmetic):
         """
         if self.is_bad or self.value is None:
             why = f" ({self.why})" if self.why else ""
-            raise BadQuality(f"{self.tag} is {self.quality}{why}", remedy="Check .quality first; .value is the last good value.")
+            raise BadQuality(
+                f"{self.tag} is {self.quality}{why}",
+                remedy="Check .quality first; .value is the last good value.",
+            )
         return self.value
 
     def to_numpy(self) -> NDArray[Any]:
-        """Returns the array of a reading from `lab.measure` or `lab.array`. Raises `BadQuality` if its quality is bad.
+        """Returns the array of a reading from `lab.measure` or `lab.array`. Raises `BadQuality` if
+        its quality is bad.
 
         Examples:
             >>> lab.measure("hall/spec/spectrum").to_numpy().shape
@@ -170,7 +190,11 @@ class Reading(Arithmetic):
         value: Any = self.checked()
         if not hasattr(value, "shape"):
             remedy = "fetch it with lab.measure() or lab.array()"
-            raise TypeError(f"this reading of {self.tag} has only a summary; {remedy}" if self.is_array else f"{self.tag} is not an array")
+            raise TypeError(
+                f"this reading of {self.tag} has only a summary; {remedy}"
+                if self.is_array
+                else f"{self.tag} is not an array"
+            )
         return cast("NDArray[Any]", value)
 
     def __float__(self) -> float:
@@ -187,9 +211,16 @@ class Reading(Arithmetic):
 
     def __eq__(self, other: Any) -> Any:
         if isinstance(other, Reading):
-            return all(_is_same(getattr(self, each.name), getattr(other, each.name)) for each in fields(self) if each.compare)
+            return all(
+                _is_same(getattr(self, each.name), getattr(other, each.name))
+                for each in fields(self)
+                if each.compare
+            )
         if hasattr(other, "m_as"):
-            raise TypeError(f"{self.tag} cannot be compared with a quantity: convert it to {self.unit or 'a number'} with m_as()")
+            raise TypeError(
+                f"{self.tag} cannot be compared with a quantity: convert it to "
+                f"{self.unit or 'a number'} with m_as()"
+            )
         if self.is_array and other is not None and not isinstance(other, str):
             return self.to_numpy() == other
         if getattr(other, "shape", None) == ():
@@ -207,12 +238,21 @@ class Reading(Arithmetic):
         if isinstance(other, str) and other in self.labels.values():
             return self.label == other
         if isinstance(other, str) != isinstance(value, str):
-            labels = f"; its labels are {', '.join(map(repr, self.labels.values()))}" if self.labels else ""
-            raise TypeError(f"{self.tag} has the type {self.type}, and cannot be compared with {other!r}{labels}")
+            labels = (
+                f"; its labels are {', '.join(map(repr, self.labels.values()))}"
+                if self.labels
+                else ""
+            )
+            raise TypeError(
+                f"{self.tag} has the type {self.type}, and cannot be compared with "
+                f"{other!r}{labels}"
+            )
         return bool(value == as_stored(self, other))
 
     def __str__(self) -> str:
-        return f"{self.tag} = {self._shown()} {self.unit}".rstrip() + ("" if self.is_good else f" ({self.quality})")
+        return f"{self.tag} = {self._shown()} {self.unit}".rstrip() + (
+            "" if self.is_good else f" ({self.quality})"
+        )
 
     def _repr_html_(self) -> str:
         return readings_html([self], 1)
@@ -220,22 +260,38 @@ class Reading(Arithmetic):
     def _shown(self) -> object:
         if self.is_array and hasattr(array := cast(Any, self.value), "shape"):
             return f"{array.dtype}[{'x'.join(map(str, array.shape))}]"
-        return self.label or (_format_number(self.value, self.number_format or ".7g") if isinstance(self.value, float) else self.value)
+        return self.label or (
+            _format_number(self.value, self.number_format or ".7g")
+            if isinstance(self.value, float)
+            else self.value
+        )
 
 
 def _format_number(value: float, spec: str) -> str:
-    """Formats a number. With the format for a tag's `digits`, a number from 1 to 1,000,000 has no exponent, as in the web UI."""
+    """Formats a number. With the format for a tag's `digits`, a number from 1 to 1,000,000 has no
+    exponent, as in the web UI.
+    """
     text = format(value, spec)
     if spec.startswith("#.") and spec.endswith("g") and "e+" in text and abs(float(text)) < 1e6:
         return f"{value:.0f}"
-    # The default formats of widgets and readings keep all digits before the point, as the web UI does.
+    # The default formats of widgets and readings keep all digits before the point, as the web UI
+    # does.
     if spec in (".5g", ".7g") and "e+" in text and abs(value) < 1e12:
         return f"{value:.1f}".removesuffix(".0")
     return text.removesuffix(".")
 
 
 def readings_html(readings: Iterable[Reading], count: int) -> str:
-    rows = ((one.tag, one._shown(), one.unit, f"{one.quality} ({one.why})" if one.why else one.quality, one.time) for one in readings)
+    rows = (
+        (
+            one.tag,
+            one._shown(),
+            one.unit,
+            f"{one.quality} ({one.why})" if one.why else one.quality,
+            one.time,
+        )
+        for one in readings
+    )
     return _html.table(("tag", "value", "unit", "quality", "time"), rows, count)
 
 
@@ -243,8 +299,9 @@ def readings_html(readings: Iterable[Reading], count: int) -> str:
 class Outcome:
     """The status of a setpoint or an action. It is truthy if it has no `error`.
 
-    `replayed` is true if an earlier call had used the same `key`. This call then sent nothing to the device, and the status is that of the
-    earlier command. The device may have another value by now.
+    `replayed` is true if an earlier call had used the same `key`. This call then sent nothing to
+    the device, and the status is that of the earlier command. The device may have another value by
+    now.
     """
 
     id: str
@@ -285,11 +342,14 @@ class Outcome:
             raise self.error
         return self
 
-    def wait(self, timeout: Duration | None = None, *, until: Wait = "verified", check: bool = True) -> Any:
+    def wait(
+        self, timeout: Duration | None = None, *, until: Wait = "verified", check: bool = True
+    ) -> Any:
         """Keeps waiting for the command, and returns the new `Outcome`.
 
         Args:
-            timeout: The longest wait. The default is the lab's timeout, extended to the expected end of a ramp.
+            timeout: The longest wait. The default is the lab's timeout, extended to the expected
+                end of a ramp.
             until: The state to wait for: "committed", "written" or "verified".
             check: If false, an error is returned in the `Outcome` instead of being raised.
 
@@ -301,7 +361,8 @@ class Outcome:
         return self._via.lab._wait_on(self, until, timeout, check)
 
     def cancel(self, reason: str = "") -> Any:
-        """Cancels the command if it has not started, or asks a long action to stop, and returns the new `Outcome`.
+        """Cancels the command if it has not started, or asks a long action to stop, and returns the
+        new `Outcome`.
 
         Args:
             reason: The reason for the audit log.
@@ -388,7 +449,9 @@ class Alarm:
             >>> alarm.acknowledge("called the technician").acknowledged
             True
         """
-        return self._via.lab._handle("AcknowledgeAlarm", self.name, occurrence=self.occurrence, comment=comment)
+        return self._via.lab._handle(
+            "AcknowledgeAlarm", self.name, occurrence=self.occurrence, comment=comment
+        )
 
     def shelve(self, duration: Duration, reason: str) -> Any:
         """Silences the alarm for a time.
@@ -447,8 +510,24 @@ class AlarmTable(list[Alarm]):
     """A list of alarms that a notebook shows as a table."""
 
     def _repr_html_(self) -> str:
-        rows = ((one.name, one.state, one.priority, one.raised, one.value, one.unit, one.text, one.guidance) for one in self)
-        return _html.table(("alarm", "state", "priority", "raised", "value", "unit", "text", "guidance"), rows, len(self))
+        rows = (
+            (
+                one.name,
+                one.state,
+                one.priority,
+                one.raised,
+                one.value,
+                one.unit,
+                one.text,
+                one.guidance,
+            )
+            for one in self
+        )
+        return _html.table(
+            ("alarm", "state", "priority", "raised", "value", "unit", "text", "guidance"),
+            rows,
+            len(self),
+        )
 
 
 @dataclass(frozen=True)

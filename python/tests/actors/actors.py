@@ -1,4 +1,6 @@
-"""Test drivers with actions that take arguments, return results or run in steps, and with methods that handle tag changes."""
+"""Test drivers with actions that take arguments, return results or run in steps, and with methods
+that handle tag changes.
+"""
 
 import os
 import time
@@ -37,7 +39,9 @@ class Stage(Driver):
         return int(self.link.ask("COUNT?"))
 
     @action
-    def acquire(self, exposure: float, averages: int = 1, *, mode: Literal["dark", "light"] = "light") -> Window:
+    def acquire(
+        self, exposure: float, averages: int = 1, *, mode: Literal["dark", "light"] = "light"
+    ) -> Window:
         if exposure < 0:
             raise ValueError("the exposure must not be negative")
         self.link.tell(f"ACQUIRE {exposure!r} {averages!r} {mode}")
@@ -76,7 +80,8 @@ class Stage(Driver):
 
     @action(timeout="300ms")
     def endless(self):
-        # I/O in the first step would have to finish within 300 ms. Each later step has the device's timeout.
+        # I/O in the first step would have to finish within 300 ms. Each later step has the device's
+        # timeout.
         yield "started"
         yield from self.scan(10**9)
 

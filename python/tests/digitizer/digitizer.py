@@ -1,4 +1,6 @@
-"""A digitizer with fifty channels at 1 kHz. The whole part of each value is the number of its sample, and the rest is noise."""
+"""A digitizer with fifty channels at 1 kHz. The whole part of each value is the number of its
+sample, and the rest is noise.
+"""
 
 import random
 import threading
@@ -22,4 +24,7 @@ class Digitizer(Driver):
         for first in range(0, samples, BLOCK):
             numbers = range(first, first + BLOCK)
             time.sleep(max(0, start + numbers.stop / RATE - time.time()))
-            self.push_block([start + n / RATE for n in numbers], {name: [n + noise() / 2 for n in numbers] for name in CHANNELS})
+            self.push_block(
+                [start + n / RATE for n in numbers],
+                {name: [n + noise() / 2 for n in numbers] for name in CHANNELS},
+            )

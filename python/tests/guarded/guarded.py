@@ -1,4 +1,6 @@
-"""Test drivers that call their own setters, and an instrument that responds late, wrongly or not at all."""
+"""Test drivers that call their own setters, and an instrument that responds late, wrongly or not at
+all.
+"""
 
 import contextlib
 import os
@@ -15,7 +17,9 @@ USES_SETTERS = {"uses_setters": True} if on.__kwdefaults__ else {}
 
 
 class Store(Twin):
-    """`NAME?` returns a stored text, and `NAME text` stores one. Like a serial line, it sends a late response to the next connection."""
+    """`NAME?` returns a stored text, and `NAME text` stores one. Like a serial line, it sends a
+    late response to the next connection.
+    """
 
     def __init__(self) -> None:
         self.values = {"P": "0", "V": "12", "I": "3"}

@@ -1,4 +1,6 @@
-"""A heater whose state is a folder. The file `writes` lists its power settings, and other files switch faults on."""
+"""A heater whose state is a folder. The file `writes` lists its power settings, and other files
+switch faults on.
+"""
 
 import os
 import time

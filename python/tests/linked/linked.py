@@ -1,4 +1,6 @@
-"""Drivers for the tests of links and long setters. `unit` is an instrument's prefix on a shared line."""
+"""Drivers for the tests of links and long setters. `unit` is an instrument's prefix on a shared
+line.
+"""
 
 import os
 import time
@@ -47,7 +49,9 @@ class SlowStart(Supply):
 
 
 class Magnet(Supply):
-    """`field` waits like a library's setter. `sweep` moves the current in steps, for as long as GO is set."""
+    """`field` waits like a library's setter. `sweep` moves the current in steps, for as long as GO
+    is set.
+    """
 
     @tag(stop="halt")
     def field(self) -> float:

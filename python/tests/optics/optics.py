@@ -1,4 +1,6 @@
-"""Drivers with array tags. They use only the standard library, so that the node can run them without installed packages."""
+"""Drivers with array tags. They use only the standard library, so that the node can run them
+without installed packages.
+"""
 
 import time
 

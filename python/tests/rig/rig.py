@@ -1,4 +1,6 @@
-"""Test drivers that misbehave on command, a twin that records what it receives, and programs that crash at every step."""
+"""Test drivers that misbehave on command, a twin that records what it receives, and programs that
+crash at every step.
+"""
 
 import ctypes
 import os
@@ -93,7 +95,9 @@ class Valve(Driver):
                 for count in range(20_001):
                     self.push("count", count)
             case ["child"]:
-                what = str(subprocess.Popen([sys.executable, "-c", "import time; time.sleep(120)"]).pid)
+                what = str(
+                    subprocess.Popen([sys.executable, "-c", "import time; time.sleep(120)"]).pid
+                )
             case ["late"]:
                 os.kill(os.getpid(), signal.SIGSTOP)
         self.link.tell(what)
@@ -128,7 +132,9 @@ class Sums(Computed):
 
 
 class Steps(Program):
-    """Crashes once before each step and after the last, if it is given a directory in which to record the crashes."""
+    """Crashes once before each step and after the last, if it is given a directory in which to
+    record the crashes.
+    """
 
     rounds = Kept(0)
     goal = Kept(50.0)
@@ -151,7 +157,9 @@ class Steps(Program):
         self.die("level")
         self.once("level", lab.set, "hall/valve/level", self.goal, wait="verified")
         self.die("until")
-        self.until("hall/valve/level", lambda level: level >= 50, timeout="2min" if self.goal else "200ms")
+        self.until(
+            "hall/valve/level", lambda level: level >= 50, timeout="2min" if self.goal else "200ms"
+        )
         self.die("second")
         self.once("second", lab.run, "hall/valve/do", "second")
         self.die("end")
@@ -159,7 +167,9 @@ class Steps(Program):
 
 
 class Tidy(Program):
-    """Switches on, waits, and sets `off` in a `finally`. With `pause`, the cleanup first waits for the level to fall below 9."""
+    """Switches on, waits, and sets `off` in a `finally`. With `pause`, the cleanup first waits for
+    the level to fall below 9.
+    """
 
     off = Kept(0.0)
     dwell = Kept("1h")
@@ -184,7 +194,9 @@ class Tidy(Program):
 
 
 class Anneal(Program):
-    """Holds ten levels. It goes no higher than `limit`, so that a test can inject a fault at a chosen level."""
+    """Holds ten levels. It goes no higher than `limit`, so that a test can inject a fault at a
+    chosen level.
+    """
 
     dwell = Kept("300ms")
     limit = Kept(0)

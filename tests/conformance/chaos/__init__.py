@@ -1,1 +1,3 @@
-"""Random scenarios on the rig. `scenario` draws one, `runner` records its history, and `checker` judges that history."""
+"""Random scenarios on the rig. `scenario` draws one, `runner` records its history, and `checker`
+judges that history.
+"""

@@ -1,4 +1,6 @@
-"""Judges one device's history by its instrument's own logs. It does no I/O, and all times are in seconds."""
+"""Judges one device's history by its instrument's own logs. It does no I/O, and all times are in
+seconds.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -40,7 +42,9 @@ class Grant(NamedTuple):
 
 @dataclass
 class History:
-    """The site has three nodes. A client sets `trim` throughout, and the door stays open once it has opened."""
+    """The site has three nodes. A client sets `trim` throughout, and the door stays open once it
+    has opened.
+    """
 
     start: float
     end: float
@@ -56,11 +60,16 @@ class History:
     def can_control(self, time: float) -> bool:
         """Whether there is a majority, and one of its nodes reaches the devices."""
         active = [fault for fault in self.faults if fault.start <= time < fault.end]
-        return len({fault.node for fault in active if fault.kind != "field"}) < 2 and len({fault.node for fault in active}) < 3
+        return (
+            len({fault.node for fault in active if fault.kind != "field"}) < 2
+            and len({fault.node for fault in active}) < 3
+        )
 
     def calm_periods(self) -> list[tuple[float, float]]:
         """Returns the periods in which control is possible, and no fault begins or ends."""
-        times = {self.start, self.end} | {time for fault in self.faults for time in (fault.start, fault.end) if time < self.end}
+        times = {self.start, self.end} | {
+            time for fault in self.faults for time in (fault.start, fault.end) if time < self.end
+        }
         return [(start, end) for start, end in pairwise(sorted(times)) if self.can_control(start)]
 
     def spans(self, name: str) -> Iterator[tuple[float, float, float]]:
@@ -71,46 +80,92 @@ class History:
 
 
 def unsafe_outputs(history: History, limit_s: float) -> Iterator[str]:
-    """Rule 1: with an open door, the heater is off within the limit, and no later command switches it on."""
+    """Rule 1: with an open door, the heater is off within the limit, and no later command switches
+    it on.
+    """
     for start, end in history.calm_periods():
         due = max(start, history.door_opened) + limit_s
-        if any(power and max(since, due) < min(until, end) for power, since, until in history.spans("power")):
+        if any(
+            power and max(since, due) < min(until, end)
+            for power, since, until in history.spans("power")
+        ):
             yield f"rule 1: the heater is on with an open door after {due - history.start:.1f} s"
-    writes = [write for write in history.writes if write.name == "heater" and write.time > history.door_opened]
+    writes = [
+        write
+        for write in history.writes
+        if write.name == "heater" and write.time > history.door_opened
+    ]
     forced = next((write.time for write in writes if write.value == 0), inf)
-    # An earlier command can still arrive from a frozen owner, because most of these devices have no fence.
+    # An earlier command can still arrive from a frozen owner, because most of these devices have no
+    # fence.
     for write in writes:
         if history.sent.get(write.value, -inf) > forced + TRIP_SPREAD_S:
-            yield f"rule 1: the heater got {write.value} at {write.time - history.start:.1f} s, after its safe value"
+            yield (
+                f"rule 1: the heater got {write.value} at {write.time - history.start:.1f} s, "
+                "after its safe value"
+            )
 
 
 def false_verifications(history: History) -> Iterator[str]:
     """Rule 3: the readback had the value between the request and the report."""
     for command in history.verified:
         spans = history.spans(READBACKS[command.tag])
-        if not any(value == command.value and since <= command.reported and until >= command.sent for value, since, until in spans):
-            yield f"rule 3: {command.tag} = {command.value} was verified at {command.reported - history.start:.1f} s, but had not arrived"
+        if not any(
+            value == command.value and since <= command.reported and until >= command.sent
+            for value, since, until in spans
+        ):
+            yield (
+                f"rule 3: {command.tag} = {command.value} was verified at "
+                f"{command.reported - history.start:.1f} s, but had not arrived"
+            )
 
 
 def control_gaps(history: History, limit_s: float) -> Iterator[str]:
     """Rule 7: while control is possible, commands arrive without a pause above the limit."""
     for start, end in history.calm_periods():
-        arrivals = [write.time for write in history.writes if write.name == "trim" and start < write.time < end]
+        arrivals = [
+            write.time
+            for write in history.writes
+            if write.name == "trim" and start < write.time < end
+        ]
         for earlier, later in pairwise([start, *arrivals, end]):
             if later - earlier > limit_s:
-                yield f"rule 7: no command arrived from {earlier - history.start:.1f} s to {later - history.start:.1f} s"
+                yield (
+                    f"rule 7: no command arrived from {earlier - history.start:.1f} s to "
+                    f"{later - history.start:.1f} s"
+                )
 
 
 def failed_takeovers(history: History) -> Iterator[str]:
-    """Each new owner gains control, unless it has a fault itself or control is impossible while it owns the segment."""
+    """Each new owner gains control, unless it has a fault itself or control is impossible while it
+    owns the segment.
+    """
     for grant, following in pairwise([*sorted(history.grants), Grant(history.end, "", False)]):
         has_written = any(grant.time < write.time < following.time for write in history.writes)
-        faults = [fault for fault in history.faults if fault.start < following.time and fault.end > grant.time]
-        is_explained = any(fault.node == grant.node or not history.can_control(max(fault.start, grant.time)) for fault in faults)
-        is_explained |= any(fault.node == grant.node and fault.start < grant.time <= (fault.session_ended or 0) for fault in history.faults)
+        faults = [
+            fault
+            for fault in history.faults
+            if fault.start < following.time and fault.end > grant.time
+        ]
+        is_explained = any(
+            fault.node == grant.node or not history.can_control(max(fault.start, grant.time))
+            for fault in faults
+        )
+        is_explained |= any(
+            fault.node == grant.node and fault.start < grant.time <= (fault.session_ended or 0)
+            for fault in history.faults
+        )
         if not (grant.has_reported_control or has_written or is_explained):
-            yield f"takeover: {grant.node} got the segment at {grant.time - history.start:.1f} s, and never gained control"
+            yield (
+                f"takeover: {grant.node} got the segment at {grant.time - history.start:.1f} s, "
+                "and never gained control"
+            )
 
 
 def violations(history: History, limit_s: float) -> list[str]:
-    return [*unsafe_outputs(history, limit_s), *false_verifications(history), *control_gaps(history, limit_s), *failed_takeovers(history)]
+    return [
+        *unsafe_outputs(history, limit_s),
+        *false_verifications(history),
+        *control_gaps(history, limit_s),
+        *failed_takeovers(history),
+    ]

@@ -35,7 +35,9 @@ class Runner:
         with ThreadPoolExecutor(len(DRIVERS) + 1) as pool:
             list(pool.map(self._prepare, self._workloads))
             start = time.time()
-            running = [pool.submit(workload.run, self._stop) for workload in self._workloads] + [pool.submit(self._collect_grants)]
+            running = [pool.submit(workload.run, self._stop) for workload in self._workloads] + [
+                pool.submit(self._collect_grants)
+            ]
             try:
                 self._play(start)
                 self._await_recovery()
@@ -47,7 +49,10 @@ class Runner:
                 self._stop.set()
             for future in running:
                 future.result()
-        return {workload.device.name: self._history(workload, start, end, grants) for workload in self._workloads}
+        return {
+            workload.device.name: self._history(workload, start, end, grants)
+            for workload in self._workloads
+        }
 
     @staticmethod
     def _prepare(workload: Workload) -> None:
@@ -65,7 +70,9 @@ class Runner:
                 elif step.action == "repair":
                     self._repair(step.node)
                 elif step.action == "open doors":
-                    self._site.plant.plc.set(**{workload.device.door: 1 for workload in self._workloads})
+                    self._site.plant.plc.set(
+                        **{workload.device.door: 1 for workload in self._workloads}
+                    )
                     self._doors_opened = time.time()
                 else:
                     self._inject(step)
@@ -96,7 +103,9 @@ class Runner:
         draft = self._site.draft
         for device in (workload.device for workload in self._workloads):
             if edit == "add devices":
-                draft["devices"][f"spare-{device.name}"] = spare_device(self._site.plant, device.name)
+                draft["devices"][f"spare-{device.name}"] = spare_device(
+                    self._site.plant, device.name
+                )
             elif edit == "change devices":
                 device.keys["poll"] = "400ms"
             else:
@@ -107,26 +116,42 @@ class Runner:
         while not self._stop.is_set():
             cluster = self._site.view("cluster")
             # When each node's session ended, or was replaced.
-            changed = {node["name"]: int(node.get("session", {}).get("sinceUnixMs", 0)) / 1000 for node in cluster.get("nodes", ())}
+            changed = {
+                node["name"]: int(node.get("session", {}).get("sinceUnixMs", 0)) / 1000
+                for node in cluster.get("nodes", ())
+            }
             for fault in self._faults:
-                if fault.kind == "kill" and not fault.session_ended and changed.get(fault.node, 0) > fault.start:
+                if (
+                    fault.kind == "kill"
+                    and not fault.session_ended
+                    and changed.get(fault.node, 0) > fault.start
+                ):
                     fault.session_ended = changed[fault.node]
             for row in cluster.get("takeovers", ()):
                 granted = (int(row["beganUnixMs"]) + int(row.get("assignedMs", 0))) / 1000
                 has_control = "enabledMs" in row and row.get("devicesReached", 0) > 0
-                self._grants[row["segment"], int(row["epoch"])] = Grant(granted, row["to"], has_control)
+                self._grants[row["segment"], int(row["epoch"])] = Grant(
+                    granted, row["to"], has_control
+                )
 
     def _await_recovery(self) -> dict[tuple[str, int], Grant]:
-        """Waits until the latest owners have control, or long enough for the checker to object. Returns the grants until then."""
+        """Waits until the latest owners have control, or long enough for the checker to object.
+        Returns the grants until then.
+        """
         began = time.time()
         while True:
             grants = dict(self._grants)
             since = max([began, *(grant.time for grant in grants.values())])
-            if all(workload.has_recovered(since) for workload in self._workloads) or time.time() > began + 3 * LIMIT_S:
+            if (
+                all(workload.has_recovered(since) for workload in self._workloads)
+                or time.time() > began + 3 * LIMIT_S
+            ):
                 return grants
             time.sleep(0.05)
 
-    def _history(self, workload: Workload, start: float, end: float, grants: dict[tuple[str, int], Grant]) -> History:
+    def _history(
+        self, workload: Workload, start: float, end: float, grants: dict[tuple[str, int], Grant]
+    ) -> History:
         device = workload.device
         return History(
             start,
@@ -137,5 +162,9 @@ class Runner:
             list(device.instrument.changes),
             {command.value: command.sent for command in device.commands},
             workload.verified,
-            [grant for (segment, _), grant in grants.items() if segment == device.name and grant.time > start],
+            [
+                grant
+                for (segment, _), grant in grants.items()
+                if segment == device.name and grant.time > start
+            ],
         )

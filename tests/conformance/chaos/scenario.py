@@ -1,4 +1,6 @@
-"""Draws a scenario from a seed. lab-a owns all instruments, and gets a fault that lasts until every driver has recovered."""
+"""Draws a scenario from a seed. lab-a owns all instruments, and gets a fault that lasts until every
+driver has recovered.
+"""
 
 import random
 from dataclasses import dataclass
@@ -35,8 +37,12 @@ def draw(seed: int) -> Scenario:
     def between(earliest_s: float, latest_s: float) -> float:
         return round(rng.uniform(earliest_s, latest_s), 2)
 
-    # A takeover follows its fault by two to three seconds, so the other steps fall before, into and after it.
-    steps = [Step(between(0.5, 1), OWNER_FAULTS[seed % len(OWNER_FAULTS)], "lab-a"), Step(between(0, 4), "open doors")]
+    # A takeover follows its fault by two to three seconds, so the other steps fall before, into and
+    # after it.
+    steps = [
+        Step(between(0.5, 1), OWNER_FAULTS[seed % len(OWNER_FAULTS)], "lab-a"),
+        Step(between(0, 4), "open doors"),
+    ]
     steps += [Step(between(0, 4), edit) for edit in rng.sample(EDITS, rng.randint(1, 2))]
     if fault := rng.choice([None, None, None, "field", "kill", "freeze"]):
         steps.append(Step(start := between(0, 3.5), fault, standby))

@@ -1,4 +1,6 @@
-"""A client that keeps setting the outputs of one device, while its instrument sometimes ignores a write or ends a move early."""
+"""A client that keeps setting the outputs of one device, while its instrument sometimes ignores a
+write or ends a move early.
+"""
 
 import random
 import threading
@@ -41,11 +43,17 @@ class Workload:
         stop.wait(PAUSE_S)
         for command in self._open:
             if command.refresh().state == "verified":
-                self.verified.append(Verified(command.tag.rpartition("/")[2], command.value, command.sent, time.time()))
+                self.verified.append(
+                    Verified(
+                        command.tag.rpartition("/")[2], command.value, command.sent, time.time()
+                    )
+                )
         self._open = [command for command in self._open if command.is_open]
 
     def has_recovered(self, since: float) -> bool:
         """Whether the heater is off, and a command that was sent since then has arrived."""
         arrived = self.device.instrument.written("trim", since)
-        has_control = any(command.sent > since and command.value in arrived for command in self.device.commands)
+        has_control = any(
+            command.sent > since and command.value in arrived for command in self.device.commands
+        )
         return has_control and not self.device.instrument.values["power"]

@@ -1,1 +1,3 @@
-"""A site with one model instrument behind each driver, on a private network whose cables can be pulled."""
+"""A site with one model instrument behind each driver, on a private network whose cables can be
+pulled.
+"""

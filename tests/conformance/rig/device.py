@@ -1,4 +1,6 @@
-"""One driver's part of the site: its instrument, and the things that a user does with its device."""
+"""One driver's part of the site: its instrument, and the things that a user does with its
+device.
+"""
 
 import itertools
 import re
@@ -32,22 +34,57 @@ class Reading(NamedTuple):
 class Command:
     """Submits a setpoint, or an action if there is no value."""
 
-    def __init__(self, site: Site, tag: str, value: float | None, deadline_s: float = DEADLINE_S, **more: object) -> None:
-        self._site, self._id, self.tag, self.value, self.sent = site, str(uuid.uuid4()), tag, value, time.time()
-        request = {"id": self._id, "tag": tag, "actor": "ann", "deadlineUnixMs": int((self.sent + deadline_s) * 1000), **more}
-        route, request = ("commands/run", request) if value is None else ("commands", request | {"value": {"number": value}})
-        self._response = expect(f"the site accepts or refuses {tag}", lambda: site.entry.call(route, request), self._is_definite)
+    def __init__(
+        self,
+        site: Site,
+        tag: str,
+        value: float | None,
+        deadline_s: float = DEADLINE_S,
+        **more: object,
+    ) -> None:
+        self._site, self._id, self.tag, self.value, self.sent = (
+            site,
+            str(uuid.uuid4()),
+            tag,
+            value,
+            time.time(),
+        )
+        request = {
+            "id": self._id,
+            "tag": tag,
+            "actor": "ann",
+            "deadlineUnixMs": int((self.sent + deadline_s) * 1000),
+            **more,
+        }
+        route, request = (
+            ("commands/run", request)
+            if value is None
+            else ("commands", request | {"value": {"number": value}})
+        )
+        self._response = expect(
+            f"the site accepts or refuses {tag}",
+            lambda: site.entry.call(route, request),
+            self._is_definite,
+        )
 
     @staticmethod
     def _is_definite(response: Keys) -> bool:
         return response.get("status", 200) < 500
 
     def __repr__(self) -> str:
-        return f"{self.tag} = {self.value}: {self.state} {self._response.get('failure') or self._response['command'].get('error', '')}"
+        return (
+            f"{self.tag} = {self.value}: {self.state} "
+            f"{self._response.get('failure') or self._response['command'].get('error', '')}"
+        )
 
     @property
     def state(self) -> str:
-        return self._response.get("command", {}).get("state", "rejected").removeprefix("COMMAND_STATE_").lower()
+        return (
+            self._response.get("command", {})
+            .get("state", "rejected")
+            .removeprefix("COMMAND_STATE_")
+            .lower()
+        )
 
     @property
     def is_open(self) -> bool:
@@ -55,12 +92,16 @@ class Command:
 
     def refresh(self, wait_ms: int = 0) -> "Command":
         wait = f"?wait=verified&wait_ms_max={wait_ms}" if wait_ms else ""
-        if self.is_open and "command" in (response := self._site.entry.call(f"commands/{self._id}{wait}")):
+        if self.is_open and "command" in (
+            response := self._site.entry.call(f"commands/{self._id}{wait}")
+        ):
             self._response = response
         return self
 
     def outcome(self) -> str:
-        return expect("the command has ended", lambda: self.refresh(1000), lambda _: not self.is_open).state
+        return expect(
+            "the command has ended", lambda: self.refresh(1000), lambda _: not self.is_open
+        ).state
 
     def expect(self, *states: str) -> None:
         assert self.outcome() in states, f"{self}; expected {' or '.join(states)}"
@@ -73,7 +114,11 @@ class Command:
 class Device:
     def __init__(self, site: Site, driver: Driver) -> None:
         self.site, self.driver, self.name = site, driver, driver.name
-        self.instrument, self.port, self.plc = site.plant.instruments[self.name], site.plant.ports[self.name], site.plant.plc
+        self.instrument, self.port, self.plc = (
+            site.plant.instruments[self.name],
+            site.plant.ports[self.name],
+            site.plant.plc,
+        )
         self.door, self.valve = f"door-{self.name}", f"valve-{self.name}"
         self.commands: list[Command] = []
 
@@ -85,14 +130,20 @@ class Device:
     def path(self, tag: str) -> str:
         return tag if "/" in tag else f"{self.name}/{self.name}/{tag}"
 
-    def send(self, tag: str, value: float | None = None, deadline_s: float = DEADLINE_S, **more: object) -> Command:
-        self.commands.append(command := Command(self.site, self.path(tag), value, deadline_s, **more))
+    def send(
+        self, tag: str, value: float | None = None, deadline_s: float = DEADLINE_S, **more: object
+    ) -> Command:
+        self.commands.append(
+            command := Command(self.site, self.path(tag), value, deadline_s, **more)
+        )
         return command
 
     def set(self, tag: str) -> int:
         """Sets a new value, which must be verified and reach the instrument."""
         self.send(tag, value := new_value()).expect("verified")
-        assert self.instrument.values[tag] == value, f"{tag} = {value} is verified, but the instrument has {self.instrument.values}"
+        assert self.instrument.values[tag] == value, (
+            f"{tag} = {value} is verified, but the instrument has {self.instrument.values}"
+        )
         return value
 
     def start_move(self) -> Command:
@@ -112,9 +163,15 @@ class Device:
         self.site.expect_interlock(self.door, "tripped")
 
     def bus_task(self) -> str:
-        """Returns the path of the task that runs the driver on lab-a. It ends with an address or the device's name."""
+        """Returns the path of the task that runs the driver on lab-a. It ends with an address or
+        the device's name.
+        """
         tree = self.site.must("tree", "lab-a", "--json")
-        [path] = set(re.findall(rf'"node/(ownership/segments/{self.name}/[^"]*(?::\d+|::SOCKET|{self.name}))"', tree))
+        [path] = set(
+            re.findall(
+                rf'"node/(ownership/segments/{self.name}/[^"]*(?::\d+|::SOCKET|{self.name}))"', tree
+            )
+        )
         return f"lab-a/{path}"
 
     def status(self, tag: str) -> Keys:
@@ -129,33 +186,56 @@ class Device:
         return {name: _reading(rows.get(self.path(name), {})) for name in VARIABLES}
 
     def expect_reading(self, tag: str, value: float) -> None:
-        expect(f"{tag} reads {value}", lambda: self.reading(tag), lambda reading: reading.is_good and reading.value == value)
+        expect(
+            f"{tag} reads {value}",
+            lambda: self.reading(tag),
+            lambda reading: reading.is_good and reading.value == value,
+        )
 
     def expect_not_good(self, tag: str) -> None:
-        expect(f"{tag} is not good", lambda: self.reading(tag), lambda reading: reading.quality and not reading.is_good)
+        expect(
+            f"{tag} is not good",
+            lambda: self.reading(tag),
+            lambda reading: reading.quality and not reading.is_good,
+        )
 
     def expect_good(self, *, but: str = "") -> None:
         def others() -> dict[str, Reading]:
-            return {name: reading for name, reading in self.readings().items() if name != but and not reading.is_good}
+            return {
+                name: reading
+                for name, reading in self.readings().items()
+                if name != but and not reading.is_good
+            }
 
         expect("the tags are good", others, lambda readings: not readings)
 
     def expect_ready(self) -> None:
         self.await_polls(1)
         self.expect_good()
-        # The owner executes this after all earlier edits and commands. A reading can still come from before them.
+        # The owner executes this after all earlier edits and commands. A reading can still come
+        # from before them.
         self.set("trim")
         self.site.expect_interlock(self.door, "healthy")
 
     def expect_state(self, **values: float) -> None:
         """Waits for the instrument's own state."""
-        expect(f"the instrument has {values}", lambda: dict(self.instrument.values), lambda state: values.items() <= state.items())
+        expect(
+            f"the instrument has {values}",
+            lambda: dict(self.instrument.values),
+            lambda state: values.items() <= state.items(),
+        )
 
     def expect_write(self, name: str, since: float, count: int = 1) -> None:
-        expect(f"the instrument has received {name}", lambda: self.instrument.written(name, since), lambda values: len(values) >= count)
+        expect(
+            f"the instrument has received {name}",
+            lambda: self.instrument.written(name, since),
+            lambda values: len(values) >= count,
+        )
 
     def await_polls(self, count: int = 3) -> None:
-        """Waits until the owner has read so many new values. A check calls this before it asserts that something has not happened."""
+        """Waits until the owner has read so many new values. A check calls this before it asserts
+        that something has not happened.
+        """
         for _ in range(count):
             self.instrument.set(counter=(value := self.instrument.values["counter"] + 1))
             self.expect_reading("counter", value)
@@ -164,4 +244,6 @@ class Device:
 def _reading(status: Keys) -> Reading:
     sample = status.get("sample") or {}
     value = next(map(float, (sample.get("value") or {}).values()), None)
-    return Reading(value, sample.get("quality", "").removeprefix("QUALITY_").lower(), status.get("why", ""))
+    return Reading(
+        value, sample.get("quality", "").removeprefix("QUALITY_").lower(), status.get("why", "")
+    )

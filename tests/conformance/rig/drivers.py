@@ -15,7 +15,10 @@ class Lacks(Enum):
     CODE = "The driver runs no user code."
     BUSY = "The driver treats every refusal as final, so it does not retry a refused write."
     DISABLED = "The protocol cannot mark a value as disabled. An `alive` tag does that."
-    ADDRESS = "Only the driver's process connects to the instrument, so a standby cannot check its path beforehand."
+    ADDRESS = (
+        "Only the driver's process connects to the instrument, so a standby cannot check its path "
+        "beforehand."
+    )
     SHARING = "A device of this driver never shares its connection."
     PUSHES = "The device is only polled."
 
@@ -45,7 +48,14 @@ class Driver:
 
 
 def _python(title: str, link: str, *lacks: Lacks) -> Driver:
-    return Driver(title, "python", text.serve_line, lambda _: {}, {Lacks.BUSY, Lacks.DISABLED, *lacks}, link=link)
+    return Driver(
+        title,
+        "python",
+        text.serve_line,
+        lambda _: {},
+        {Lacks.BUSY, Lacks.DISABLED, *lacks},
+        link=link,
+    )
 
 
 POLLED = {Lacks.CODE, Lacks.DISABLED, Lacks.PUSHES}
@@ -68,5 +78,7 @@ DRIVERS = [
 # The drivers to which no rule can apply.
 EXEMPT = {
     "computed": "A computed device has no instrument and no writable tags.",
-    "python-none": "A Python program has no instrument. It writes to other devices with ordinary commands.",
+    "python-none": (
+        "A Python program has no instrument. It writes to other devices with ordinary commands."
+    ),
 }

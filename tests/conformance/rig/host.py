@@ -23,24 +23,47 @@ class DriverHost:
 
     def __init__(self, instrument: Port, directory: Path) -> None:
         directory.mkdir()
-        self.address, self._state, self._log = host_address(instrument), directory / "state", directory / "log"
-        command = ["setpriv", "--pdeathsig", "TERM", *DRIVER_TOOL, "host", CODE.folder, "--listen", self.address, "--state", self._state]
+        self.address, self._state, self._log = (
+            host_address(instrument),
+            directory / "state",
+            directory / "log",
+        )
+        command = [
+            "setpriv",
+            "--pdeathsig",
+            "TERM",
+            *DRIVER_TOOL,
+            "host",
+            CODE.folder,
+            "--listen",
+            self.address,
+            "--state",
+            self._state,
+        ]
         command += ["--set", f"address={instrument.address}", "--set", f"timeout={TIMEOUT_S * 0.8}"]
         with self._log.open("w") as log:
-            self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self._process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
 
     def expect_listening(self) -> None:
-        """A site must wait for this. Otherwise a standby could reach the host before the owner does, and take the segment."""
+        """A site must wait for this. Otherwise a standby could reach the host before the owner
+        does, and take the segment.
+        """
         expect("the driver host listens", self._log.read_text, lambda text: "host://" in text)
 
     def pair(self, login: dict[str, str]) -> None:
         """`login` is the environment of a user who may configure the site."""
-        invitation = subprocess.check_output([*DRIVER_TOOL, "invite", self.address], env=login, text=True)
+        invitation = subprocess.check_output(
+            [*DRIVER_TOOL, "invite", self.address], env=login, text=True
+        )
         arguments = invitation.partition("driver join")[2].replace("FILE", str(self._state)).split()
         subprocess.check_output([*DRIVER_TOOL, "join", *arguments])
 
     def expect_tls(self) -> None:
-        expect("the driver host is used over TLS", self._log.read_text, lambda text: "over TLS" in text)
+        expect(
+            "the driver host is used over TLS", self._log.read_text, lambda text: "over TLS" in text
+        )
 
     def stop(self) -> None:
         self._process.terminate()

@@ -1,4 +1,6 @@
-"""The model instrument: its state, its logs and its fault switches. It knows no protocol, and any thread may call it."""
+"""The model instrument: its state, its logs and its fault switches. It knows no protocol, and any
+thread may call it.
+"""
 
 import threading
 import time
@@ -6,7 +8,8 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import NamedTuple
 
-# The variables and their initial values. The values of the inputs differ, so that a shifted response is visible.
+# The variables and their initial values. The values of the inputs differ, so that a shifted
+# response is visible.
 VARIABLES: dict[str, float] = {
     "heater": 0.0,  # An output whose safe value is 0.
     "power": 0.0,  # The heater's real effect.
@@ -49,7 +52,9 @@ Listener = Callable[[str, float, Fault | None], None]
 
 
 class Instrument:
-    """`writes` has every write that arrived, even a refused one. `changes` has every value that a variable took."""
+    """`writes` has every write that arrived, even a refused one. `changes` has every value that a
+    variable took.
+    """
 
     def __init__(self, variables: dict[str, float] = VARIABLES) -> None:
         self.initial, self.values = variables, dict(variables)
@@ -71,7 +76,11 @@ class Instrument:
 
     def read(self, name: str) -> float | None:
         with self.lock:
-            return None if self.faults.get(name) is Fault.UNREADABLE else self._glitches.pop(name, self.values[name])
+            return (
+                None
+                if self.faults.get(name) is Fault.UNREADABLE
+                else self._glitches.pop(name, self.values[name])
+            )
 
     def write(self, name: str, value: float) -> None:
         with self.lock:
@@ -124,7 +133,9 @@ class Instrument:
         with self.lock:
             self.faults.clear()
             self._glitches.clear()
-            self.set(**self.values | {name: self.initial[name] for name in ("sensor", "done", "running")})
+            self.set(
+                **self.values | {name: self.initial[name] for name in ("sensor", "done", "running")}
+            )
 
     def written(self, name: str, since: float = 0) -> list[float]:
         return [write.value for write in self.writes if write.name == name and write.time >= since]

@@ -1,4 +1,6 @@
-"""An instrument's network port. It forwards to the protocol's server on loopback, logs the connections, and can delay responses."""
+"""An instrument's network port. It forwards to the protocol's server on loopback, logs the
+connections, and can delay responses.
+"""
 
 import asyncio
 import contextlib
@@ -33,7 +35,9 @@ class Port:
         return max(self.connections, key=lambda connection: connection.last_request)
 
     async def _serve(self, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
-        self.connections.append(connection := Connection((client.get_extra_info("peername") or "?")[0]))
+        self.connections.append(
+            connection := Connection((client.get_extra_info("peername") or "?")[0])
+        )
         responses, server = await asyncio.open_connection("127.0.0.1", self.number)
         responding = asyncio.create_task(self._respond(responses, client))
         try:

@@ -26,10 +26,18 @@ class Node:
     def __init__(self, name: str, plant: Plant, directory: Path) -> None:
         self.name, self.machine, self.dir = name, plant.machines[name], directory / name
         self.grpc, self.http = (f"{self.machine.addresses['lan']}:{port}" for port in (7600, 7680))
-        keys: Keys = {"node": {"name": name, "data_dir": "data", "reach": ["*"]}, "listen": {"grpc": self.grpc, "http": self.http}}
+        keys: Keys = {
+            "node": {"name": name, "data_dir": "data", "reach": ["*"]},
+            "listen": {"grpc": self.grpc, "http": self.http},
+        }
         keys["drivers"] = {"dir": str(plant.installed)}
         if not IS_TIMED:
-            keys["timing"] = {"lease": f"{LEASE_S}s", "renew": "1s", "heartbeat": "250ms", "election_timeout": ["2s", "3s"]}
+            keys["timing"] = {
+                "lease": f"{LEASE_S}s",
+                "renew": "1s",
+                "heartbeat": "250ms",
+                "election_timeout": ["2s", "3s"],
+            }
             # The safe values before the end of a lease must start within one `write_timeout`.
             keys["timing"] |= {"write_timeout": "2s", "guard": "2500ms"}
         self.dir.mkdir()
@@ -39,24 +47,37 @@ class Node:
     def start(self) -> None:
         with (self.dir / "log").open("a") as log:
             command = [*self.machine.enter, PROGRAM, "node", "--config", self.dir / "node.toml"]
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
 
     def kill(self) -> None:
         self.process.kill()
         self.process.wait()
 
     def get(self, route: str) -> Keys:
-        return expect(f"{self.name} responds to {route}", lambda: self.call(route), lambda response: "failure" not in response)
+        return expect(
+            f"{self.name} responds to {route}",
+            lambda: self.call(route),
+            lambda response: "failure" not in response,
+        )
 
     def call(self, route: str, body: Keys | None = None) -> Keys:
         """Returns the response, or else its error under the key `failure`."""
         connection = HTTPConnection(self.http, timeout=DEADLINE_S)
         try:
             connection.request(
-                "POST" if body else "GET", f"/api/v1/{route}", body and json.dumps(body), {"content-type": "application/json"}
+                "POST" if body else "GET",
+                f"/api/v1/{route}",
+                body and json.dumps(body),
+                {"content-type": "application/json"},
             )
             response = connection.getresponse()
-            return json.load(response) if response.status == 200 else {"failure": response.read().decode(), "status": response.status}
+            return (
+                json.load(response)
+                if response.status == 200
+                else {"failure": response.read().decode(), "status": response.status}
+            )
         except (OSError, HTTPException) as error:
             return {"failure": repr(error), "status": 503}
         finally:
@@ -72,14 +93,21 @@ class Site:
         self._locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
         self._responses: dict[str, tuple[float, Keys]] = {}
         plant.prepare_for_site(directory)
-        self.nodes = {name: Node(name, plant, directory) for name in list(plant.machines)[:node_count]}
+        self.nodes = {
+            name: Node(name, plant, directory) for name in list(plant.machines)[:node_count]
+        }
         self.entry = list(self.nodes.values())[-1]
 
     def start(self, leader: str = "") -> None:
         first = self.nodes.get(leader, self.entry)
         for node in sorted(self.nodes.values(), key=lambda node: node is not first):
             node.get("cluster")
-            self.must("cluster", *(["init"] if node is first else ["join", "--to", first.grpc]), "--endpoint", node.grpc)
+            self.must(
+                "cluster",
+                *(["init"] if node is first else ["join", "--to", first.grpc]),
+                "--endpoint",
+                node.grpc,
+            )
         self.expect_sessions()
         self._pair_host(first)
         self.apply()
@@ -90,29 +118,55 @@ class Site:
         """Pairing needs keys and a user. Other clients still need no login."""
         data = node.dir / "data"
         self.must("cluster", "secure", "--endpoint", data / "admin.sock")
-        token = self.must("token", "create", "pairing", "engineer", "--site", "--endpoint", data / "admin.sock").strip()
-        login = {"LABKEEPER_ENDPOINTS": node.grpc, "LABKEEPER_TOKEN": token, "LABKEEPER_CA_FILE": str(data / "keys/ca.crt")}
+        token = self.must(
+            "token", "create", "pairing", "engineer", "--site", "--endpoint", data / "admin.sock"
+        ).strip()
+        login = {
+            "LABKEEPER_ENDPOINTS": node.grpc,
+            "LABKEEPER_TOKEN": token,
+            "LABKEEPER_CA_FILE": str(data / "keys/ca.crt"),
+        }
         self.plant.hosts["paired"].pair(os.environ | login)
 
     def expect_sessions(self) -> None:
         def ready_nodes() -> list[str]:
-            return [node["name"] for node in self.view("cluster").get("nodes", ()) if node.get("session", {}).get("alive")]
+            return [
+                node["name"]
+                for node in self.view("cluster").get("nodes", ())
+                if node.get("session", {}).get("alive")
+            ]
 
         expect("all nodes have a lease", ready_nodes, lambda names: len(names) == len(self.nodes))
 
     def displaced_segments(self) -> list[str]:
-        owners = {row["name"]: row.get("owner") for row in self.view("cluster").get("segments", ()) if not row.get("successor")}
-        return [name for name, keys in self.standard["segments"].items() if owners.get(name) != keys["home"]]
+        owners = {
+            row["name"]: row.get("owner")
+            for row in self.view("cluster").get("segments", ())
+            if not row.get("successor")
+        }
+        return [
+            name
+            for name, keys in self.standard["segments"].items()
+            if owners.get(name) != keys["home"]
+        ]
 
     def close(self) -> None:
         for node in self.nodes.values():
             node.kill()
         self.plant.repair()
 
-    def cli(self, *arguments: object, timeout_s: float = DEADLINE_S) -> subprocess.CompletedProcess[str]:
-        env = {"PATH": os.environ["PATH"], "LABKEEPER_ENDPOINTS": self.entry.grpc, "LABKEEPER_CREDENTIALS": str(self.dir / "credentials")}
+    def cli(
+        self, *arguments: object, timeout_s: float = DEADLINE_S
+    ) -> subprocess.CompletedProcess[str]:
+        env = {
+            "PATH": os.environ["PATH"],
+            "LABKEEPER_ENDPOINTS": self.entry.grpc,
+            "LABKEEPER_CREDENTIALS": str(self.dir / "credentials"),
+        }
         command = [PROGRAM, "--timeout", f"{timeout_s}s", *map(str, arguments)]
-        return subprocess.run(command, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        return subprocess.run(
+            command, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True
+        )
 
     def must(self, *arguments: object) -> str:
         result = self.cli(*arguments)
@@ -141,7 +195,9 @@ class Site:
                 self.must("cluster", "undrain", node["name"])
 
     def view(self, route: str) -> Keys:
-        """Returns the response to a request that began after this call. Threads share requests, and send at most five a second."""
+        """Returns the response to a request that began after this call. Threads share requests, and
+        send at most five a second.
+        """
         called = time.monotonic()
         with self._locks[route]:
             began, _ = self._responses.get(route, (0, {}))
@@ -157,9 +213,19 @@ class Site:
         return self.row("alarms", "alarms", "alarm", name)
 
     def expect_alarm(self, name: str, *, active: bool = True) -> Keys:
-        # Earlier checks can have raised the alarm so often that its reports are delayed, or that it stays active as chattering.
+        # Earlier checks can have raised the alarm so often that its reports are delayed, or that it
+        # stays active as chattering.
         state, extra_s = ("raised", 68) if active else ("cleared", 136)
-        return expect(f"{name} is {state}", lambda: self.alarm(name), lambda alarm: alarm.get("active", False) == active, extra_s=extra_s)
+        return expect(
+            f"{name} is {state}",
+            lambda: self.alarm(name),
+            lambda alarm: alarm.get("active", False) == active,
+            extra_s=extra_s,
+        )
 
     def expect_interlock(self, name: str, state: str) -> None:
-        expect(f"{name} is {state}", lambda: self.row("interlocks", "interlocks", "name", name), lambda row: row.get("state") == state)
+        expect(
+            f"{name} is {state}",
+            lambda: self.row("interlocks", "interlocks", "name", name),
+            lambda row: row.get("state") == state,
+        )

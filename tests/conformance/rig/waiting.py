@@ -1,4 +1,6 @@
-"""Waiting for conditions, and the switches that decide how long a run is and whether it checks wall time."""
+"""Waiting for conditions, and the switches that decide how long a run is and whether it checks wall
+time.
+"""
 
 import os
 import time
@@ -18,8 +20,16 @@ TIMEOUT_S = 1 if IS_TIMED else 3
 COMMIT_S = 10
 
 
-def expect(description: str, observe: Callable[[], T], holds: Callable[[T], object] = bool, *, extra_s: float = 0) -> T:
-    """Returns the first observation that holds. `extra_s` extends the deadline by a long delay of the product."""
+def expect(
+    description: str,
+    observe: Callable[[], T],
+    holds: Callable[[T], object] = bool,
+    *,
+    extra_s: float = 0,
+) -> T:
+    """Returns the first observation that holds. `extra_s` extends the deadline by a long delay of
+    the product.
+    """
     end = time.monotonic() + DEADLINE_S + extra_s
     while not holds(seen := observe()):
         if time.monotonic() > end:

@@ -1,7 +1,8 @@
 """Declares checks, and runs one for all drivers at once.
 
-A check is a function of one `Device`, and runs in a thread for each driver. For a step that affects the whole site, it yields a function.
-That function runs once, when all drivers have reached the step or failed, and its result is the value of the `yield`.
+A check is a function of one `Device`, and runs in a thread for each driver. For a step that affects
+the whole site, it yields a function. That function runs once, when all drivers have reached the
+step or failed, and its result is the value of the `yield`.
 """
 
 import traceback
@@ -43,9 +44,14 @@ class Check:
 
 
 def check(
-    *quick: Placement, full: tuple[Placement, ...] = EVERYWHERE, unless: Lacks | None = None, ends_site: bool = False
+    *quick: Placement,
+    full: tuple[Placement, ...] = EVERYWHERE,
+    unless: Lacks | None = None,
+    ends_site: bool = False,
 ) -> Callable[[Body], Check]:
-    """Declares a check, with its placements in a quick run and in a full one. Its docstring is its row in the manual."""
+    """Declares a check, with its placements in a quick run and in a full one. Its docstring is its
+    row in the manual.
+    """
     return lambda body: Check(body, full if IS_FULL else quick, unless, ends_site)
 
 
@@ -59,18 +65,30 @@ def _steps(check: Check, device: Device) -> Steps:
 
 
 def _describe(error: Exception) -> str:
-    frame = [frame for frame in traceback.extract_tb(error.__traceback__) if Path(frame.filename).parent == Path(__file__).parent][-1]
-    reason = " ".join(str(error).splitlines()[:2]) if isinstance(error, AssertionError) else repr(error)
+    frame = [
+        frame
+        for frame in traceback.extract_tb(error.__traceback__)
+        if Path(frame.filename).parent == Path(__file__).parent
+    ][-1]
+    reason = (
+        " ".join(str(error).splitlines()[:2]) if isinstance(error, AssertionError) else repr(error)
+    )
     return f"{Path(frame.filename).name}:{frame.lineno}: {reason}"
 
 
 def run(check: Check, site: Site) -> dict[str, str]:
     """Returns the reason for each driver that fails."""
-    running = {driver.name: _steps(check, Device(site, driver)) for driver in DRIVERS if check.unless not in driver.lacks}
+    running = {
+        driver.name: _steps(check, Device(site, driver))
+        for driver in DRIVERS
+        if check.unless not in driver.lacks
+    }
     failures, result = {}, None
     with ThreadPoolExecutor(len(running)) as pool:
         while running:
-            for name, future in {name: pool.submit(steps.send, result) for name, steps in running.items()}.items():
+            for name, future in {
+                name: pool.submit(steps.send, result) for name, steps in running.items()
+            }.items():
                 try:
                     shared_step = future.result()
                 except StopIteration:

@@ -33,7 +33,9 @@ def other_device(device: Device) -> Steps:
 
 @check(ONE_OWNER, unless=Lacks.SHARING)
 def shared_connection(device: Device) -> Steps:
-    """A device keeps its connection and its move when another device joins and leaves that connection"""
+    """A device keeps its connection and its move when another device joins and leaves that
+    connection
+    """
     site, move, connection = device.site, device.start_move(), device.port.current()
     # This name comes first, so the device's index on its bus changes.
     twin = f"a-{device.name}"
@@ -53,12 +55,16 @@ def shared_connection(device: Device) -> Steps:
 
 @check(SEPARATE_OWNERS, ends_site=True)
 def changed_device(device: Device) -> Steps:
-    """`site plan` names a device that gets another address, and its connection is closed in order"""
+    """`site plan` names a device that gets another address, and its connection is closed in
+    order
+    """
     device.set("trim")
     connection, began = device.port.current(), time.time()
     # Nothing listens at the new address.
     unused = f"{device.port.address.partition(':')[0]}:{device.port.number + 200}"
-    device.keys.update({"link": f"tcp://{unused}", "settings": {}} if device.driver.link else {"address": unused})
+    device.keys.update(
+        {"link": f"tcp://{unused}", "settings": {}} if device.driver.link else {"address": unused}
+    )
     assert device.name in (yield lambda: _interrupted(device.site))
     yield device.site.apply
     expect("the connection has ended", lambda: connection.end)
@@ -70,7 +76,9 @@ def changed_device(device: Device) -> Steps:
 
 @check(ONE_OWNER, unless=Lacks.CODE)
 def running_action(device: Device) -> Steps:
-    """A long action survives an edit of another device. An edit of its own device runs its cleanup, and then `close`"""
+    """A long action survives an edit of another device. An edit of its own device runs its cleanup,
+    and then `close`
+    """
     site, action = device.site, device.send("bake")
     device.expect_write("heater", action.sent)
     site.draft["devices"][f"spare-{device.name}"] = spare_device(site.plant, device.name)
@@ -81,5 +89,9 @@ def running_action(device: Device) -> Steps:
     device.keys["timeout"] = f"{TIMEOUT_S + 1}s"
     yield site.apply
     device.expect_write("local", action.sent)
-    assert [write.name for write in device.instrument.writes if write.time > action.sent and write.name != "heater"] == ["cleanup", "local"]
+    assert [
+        write.name
+        for write in device.instrument.writes
+        if write.time > action.sent and write.name != "heater"
+    ] == ["cleanup", "local"]
     action.expect("cancelled", "unknown")

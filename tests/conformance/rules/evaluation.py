@@ -9,12 +9,23 @@ from .check import EVERYWHERE, SEPARATE_OWNERS, Steps, check
 
 
 def _expect_closed_valve(device: Device) -> None:
-    expect("the PLC has closed the valve", lambda: device.plc.values[device.valve], lambda value: value == 0)
+    expect(
+        "the PLC has closed the valve",
+        lambda: device.plc.values[device.valve],
+        lambda value: value == 0,
+    )
 
 
 def _add_valve_alarm(device: Device, name: str) -> str:
-    """Adds an alarm to the draft. An older one would have used up its rate limit during other checks."""
-    alarm = {"name": name, "type": "expression", "expr": f"{device.path('sensor')} > {SENSOR_LIMIT}", "priority": "low"}
+    """Adds an alarm to the draft. An older one would have used up its rate limit during other
+    checks.
+    """
+    alarm = {
+        "name": name,
+        "type": "expression",
+        "expr": f"{device.path('sensor')} > {SENSOR_LIMIT}",
+        "priority": "low",
+    }
     device.site.draft["devices"]["plc"]["tags"][device.valve]["alarms"] = [alarm]
     return f"plant/plc/{device.valve}/{name}"
 
@@ -42,7 +53,11 @@ def single_reading(device: Device) -> Steps:
     before = site.expect_alarm(alarm, active=False).get("occurrence")
     device.instrument.glitch("sensor", SENSOR_LIMIT + 1.0)
     _expect_closed_valve(device)
-    expect("the alarm has been raised", lambda: site.alarm(alarm), lambda row: row.get("occurrence") != before)
+    expect(
+        "the alarm has been raised",
+        lambda: site.alarm(alarm),
+        lambda row: row.get("occurrence") != before,
+    )
 
 
 @check(SEPARATE_OWNERS, full=(SEPARATE_OWNERS,))
@@ -60,7 +75,9 @@ def broken_link(device: Device) -> Steps:
 def bad_input(device: Device) -> Steps:
     """An alarm that cannot be evaluated is announced"""
     alarm = f"system/not-evaluated/{device.name}"
-    device.keys["tags"]["sensor"]["alarms"] = [{"name": "hot", "type": "hi", "limit": SENSOR_LIMIT, "priority": "high"}]
+    device.keys["tags"]["sensor"]["alarms"] = [
+        {"name": "hot", "type": "hi", "limit": SENSOR_LIMIT, "priority": "high"}
+    ]
     yield device.site.apply
     device.site.expect_alarm(alarm, active=False)
     device.instrument.inject(sensor=Fault.UNREADABLE)

@@ -10,7 +10,9 @@ from .check import CLUSTERS, ONE_OWNER, SEPARATE_OWNERS, Steps, check
 
 @check(SEPARATE_OWNERS, full=CLUSTERS, ends_site=True)
 def pulled_cable(device: Device) -> Steps:
-    """Another node takes control when the owner's field cable is pulled, before a neighbour's interlock trips"""
+    """Another node takes control when the owner's field cable is pulled, before a neighbour's
+    interlock trips
+    """
     device.open_valve()
     began = time.time()
     yield lambda: device.site.nodes["lab-a"].machine.pull("field")
@@ -23,7 +25,9 @@ def pulled_cable(device: Device) -> Steps:
 
 @check(ONE_OWNER, full=CLUSTERS, unless=Lacks.ADDRESS)
 def standbys_without_path(device: Device) -> Steps:
-    """Standbys without a path raise `no-failover`, and do not disturb the owner. `drain` then fails, and control continues"""
+    """Standbys without a path raise `no-failover`, and do not disturb the owner. `drain` then
+    fails, and control continues
+    """
     site, alarm = device.site, f"system/no-failover/{device.name}"
     site.expect_alarm(alarm, active=False)
     device.set("trim")

@@ -12,13 +12,19 @@ def _lose_setpoint(device: Device) -> int:
     values = {name: device.set(name) for name in SETPOINTS}
     device.site.expect_alarm(f"system/setpoint-lost/{device.name}", active=False)
     device.instrument.set(trim=7)
-    expect("the setpoint is shown as lost", lambda: device.status("trim"), lambda status: status.get("setpoint", {}).get("lost"))
+    expect(
+        "the setpoint is shown as lost",
+        lambda: device.status("trim"),
+        lambda status: status.get("setpoint", {}).get("lost"),
+    )
     return values["trim"]
 
 
 @check(SEPARATE_OWNERS)
 def front_panel(device: Device) -> None:
-    """`get` and `why` show a change at the device, and a low alarm is active until the value returns"""
+    """`get` and `why` show a change at the device, and a low alarm is active until the value
+    returns
+    """
     site, alarm, value = device.site, f"system/setpoint-lost/{device.name}", _lose_setpoint(device)
     shown = site.must("get", device.path("trim"))
     assert "lost" in shown and "verified" not in shown, shown

@@ -33,20 +33,37 @@ def late_response(device: Device) -> None:
     with labkeeper.connect(device.site.entry.grpc, timeout=60) as lab:
         seen: list[labkeeper.Reading] = []
         subscription = lab.on([device.path(name) for name in VARIABLES], seen.append, hz=50)
-        device.instrument.set(**{name: new_value() for name in ("heater", "power", "target", "position")})
+        device.instrument.set(
+            **{name: new_value() for name in ("heater", "power", "target", "position")}
+        )
         state = dict(device.instrument.values)
         allowed = {(device.path(name), value) for name, value in state.items()}
-        expect("the subscription has every value", lambda: {(reading.tag, reading.value) for reading in seen}, allowed.issubset)
+        expect(
+            "the subscription has every value",
+            lambda: {(reading.tag, reading.value) for reading in seen},
+            allowed.issubset,
+        )
         seen.clear()
         device.port.holds_responses = True
-        expect("a request has timed out", lambda: device.reading("sensor"), lambda reading: reading.quality.startswith("bad"))
+        expect(
+            "a request has timed out",
+            lambda: device.reading("sensor"),
+            lambda reading: reading.quality.startswith("bad"),
+        )
         device.port.holds_responses = False
         device.await_polls()
         last = device.path("counter"), device.instrument.values["counter"]
-        expect("the subscription has the last poll", lambda: any((reading.tag, reading.value) == last for reading in seen))
+        expect(
+            "the subscription has the last poll",
+            lambda: any((reading.tag, reading.value) == last for reading in seen),
+        )
         subscription.cancel()
     allowed |= {(device.path("counter"), state["counter"] + step) for step in (1, 2, 3)}
-    assert not [reading for reading in seen if reading.is_good and (reading.tag, reading.value) not in allowed]
+    assert not [
+        reading
+        for reading in seen
+        if reading.is_good and (reading.tag, reading.value) not in allowed
+    ]
 
 
 @check(SEPARATE_OWNERS)
@@ -54,7 +71,11 @@ def max_age(device: Device) -> Steps:
     """A value that stops changing is stale after the tag's `max_age`"""
     device.keys["tags"]["position"]["max_age"] = "2s"
     yield device.site.apply
-    expect("the tag is stale", lambda: device.reading("position"), lambda reading: reading.quality == "uncertain_stale")
+    expect(
+        "the tag is stale",
+        lambda: device.reading("position"),
+        lambda reading: reading.quality == "uncertain_stale",
+    )
     device.expect_good(but="position")
 
     def is_good_after_change() -> bool:

@@ -74,8 +74,11 @@ def queued_commands(device: Device) -> None:
     for command in queued:
         command.outcome()
     writes = [(write.name, write.value) for write in device.instrument.writes]
-    # Only the first safe value counts. It can precede the release, and is repeated if its response is late.
-    assert writes[released : writes.index(("heater", 0), held)].count(("pulse", 1)) <= 1, writes[held:]
+    # Only the first safe value counts. It can precede the release, and is repeated if its response
+    # is late.
+    assert writes[released : writes.index(("heater", 0), held)].count(("pulse", 1)) <= 1, writes[
+        held:
+    ]
     assert ("heater", queued[-1].value) not in writes[released:], writes[held:]
 
 
@@ -105,7 +108,11 @@ def quarantined_by_user(device: Device) -> None:
     device.set("heater")
     bus = device.bus_task()
     device.site.must("tree", "quarantine", bus)
-    expect("the driver is quarantined", lambda: device.reading("sensor"), lambda seen: seen.quality == "bad_quarantined")
+    expect(
+        "the driver is quarantined",
+        lambda: device.reading("sensor"),
+        lambda seen: seen.quality == "bad_quarantined",
+    )
     device.trip()
     device.expect_state(power=0)
     device.site.must("tree", "release", bus)
@@ -115,12 +122,18 @@ def quarantined_by_user(device: Device) -> None:
 @check(full=(ONE_NODE,), unless=Lacks.CODE)
 def quarantined_driver(device: Device) -> Steps:
     """It arrives although the driver is quarantined after its crashes"""
-    # PyVISA starts slowly. Beside the restarts of the other drivers, it may not crash often enough for a quarantine.
+    # PyVISA starts slowly. Beside the restarts of the other drivers, it may not crash often enough
+    # for a quarantine.
     if device.driver.link == "visa":
         yield lambda: None
     device.set("heater")
     device.instrument.inject(sensor=Fault.CRASHES_DRIVER)
-    expect("the driver is quarantined", lambda: device.reading("sensor"), lambda seen: seen.quality == "bad_quarantined", extra_s=120)
+    expect(
+        "the driver is quarantined",
+        lambda: device.reading("sensor"),
+        lambda seen: seen.quality == "bad_quarantined",
+        extra_s=120,
+    )
     device.trip()
     device.expect_state(power=0)
     device.instrument.reset()
@@ -133,15 +146,24 @@ def quarantined_driver(device: Device) -> Steps:
 
 @check(ONE_OWNER, full=CLUSTERS, ends_site=True)
 def lost_lease(device: Device) -> Steps:
-    """With `on_lease_loss = "safe"`, an isolated owner writes it. The write is audited and raises an alarm"""
+    """With `on_lease_loss = "safe"`, an isolated owner writes it. The write is audited and raises
+    an alarm
+    """
     site = device.site
     device.keys["on_lease_loss"] = "safe"
     yield site.apply
     device.expect_ready()
     device.set("heater")
     yield lambda: site.nodes["lab-a"].machine.pull("lan")
-    audit = f"audit?targets={device.name}/{device.name}&actions=lease-loss&since={int(time.time() * 1000)}"
+    audit = (
+        f"audit?targets={device.name}/{device.name}&actions=lease-loss&since="
+        f"{int(time.time() * 1000)}"
+    )
     device.expect_state(power=0)
     yield site.plant.repair
     site.expect_alarm(f"system/lease-loss/{device.name}")
-    expect("the write is audited", lambda: site.view(audit), lambda response: "heater" in str(response.get("entries")))
+    expect(
+        "the write is audited",
+        lambda: site.view(audit),
+        lambda response: "heater" in str(response.get("entries")),
+    )

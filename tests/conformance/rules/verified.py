@@ -45,4 +45,6 @@ def refusal(device: Device) -> None:
     action = device.send("pulse")
     action.expect("failed", "unknown")
     assert device.instrument.written("pulse", action.sent) == [1]
-    device.send("trim", new_value(), deadline_s=COMMIT_S).expect("failed", "verify_failed", "unknown", "expired")
+    device.send("trim", new_value(), deadline_s=COMMIT_S).expect(
+        "failed", "verify_failed", "unknown", "expired"
+    )

@@ -55,7 +55,11 @@ def hold(device: Device) -> Steps:
     device.set("heater")
     site.draft["segments"][device.name]["home"] = "lab-b"
     yield site.apply
-    expect("the tag is held", lambda: device.status("heater"), lambda status: status.get("hold") and status.get("owner") == "lab-b")
+    expect(
+        "the tag is held",
+        lambda: device.status("heater"),
+        lambda status: status.get("hold") and status.get("owner") == "lab-b",
+    )
     device.expect_ready()
     command = device.send("heater", new_value(), deadline_s=1)
     yield lambda: device.plc.set(demand=new_value())

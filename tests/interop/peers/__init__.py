@@ -1,6 +1,7 @@
 """Third-party servers with the same variables, so that one suite tests every driver.
 
-`writes` counts the writes of `level`, and `pulses` counts the runs of `pulse`. The other variables are described in test_drivers.py.
+`writes` counts the writes of `level`, and `pulses` counts the runs of `pulse`. The other variables
+are described in test_drivers.py.
 """
 
 import hashlib
@@ -57,9 +58,16 @@ class Peer(Process):
         return ""
 
     def site_toml(self, keys='poll = "100ms"', port=None, with_tags=True):
-        text = f'{HEAD}[devices.dev]\nsegment = "hall"\ndriver = "{self.driver}"\naddress = "127.0.0.1:{port or self.port}"\n'
-        tags = {name: f"{self.source(name)}, {rest}" for name, rest in TAGS.items()} | dict(self.more_tags)
-        return f"{text}{self.device_keys()}\n{keys}\n" + "".join(f"tags.{name} = {{ {tag} }}\n" for name, tag in tags.items() if with_tags)
+        text = (
+            f'{HEAD}[devices.dev]\nsegment = "hall"\ndriver = "{self.driver}"\n'
+            f'address = "127.0.0.1:{port or self.port}"\n'
+        )
+        tags = {name: f"{self.source(name)}, {rest}" for name, rest in TAGS.items()} | dict(
+            self.more_tags
+        )
+        return f"{text}{self.device_keys()}\n{keys}\n" + "".join(
+            f"tags.{name} = {{ {tag} }}\n" for name, tag in tags.items() if with_tags
+        )
 
 
 class Ioc(Peer):
@@ -76,8 +84,14 @@ class Ioc(Peer):
         super().__init__(directory, port)
         # A port is reserved by a UDP socket, and an IOC needs that port for searches.
         release_ports([self.port])
-        self.env |= {"EPICS_CA_SERVER_PORT": str(self.port), "EPICS_CAS_SERVER_PORT": str(self.port)}
-        self.env |= {"EPICS_CAS_AUTO_BEACON_ADDR_LIST": "NO", "EPICS_CAS_BEACON_ADDR_LIST": "127.0.0.1"}
+        self.env |= {
+            "EPICS_CA_SERVER_PORT": str(self.port),
+            "EPICS_CAS_SERVER_PORT": str(self.port),
+        }
+        self.env |= {
+            "EPICS_CAS_AUTO_BEACON_ADDR_LIST": "NO",
+            "EPICS_CAS_BEACON_ADDR_LIST": "127.0.0.1",
+        }
 
     def source(self, name):
         return f'pv = "T:{name}"'
@@ -109,15 +123,28 @@ class MotorIoc(Ioc):
 
     def __init__(self, directory):
         super().__init__(directory)
-        self.arguments = ["-m", "caproto.ioc_examples.fake_motor_record", "--interfaces", "127.0.0.1"]
+        self.arguments = [
+            "-m",
+            "caproto.ioc_examples.fake_motor_record",
+            "--interfaces",
+            "127.0.0.1",
+        ]
 
 
 class OpcUa(Peer):
-    """A server that advertises an unknown host, refuses times in a write, and trusts only the certificate in its directory."""
+    """A server that advertises an unknown host, refuses times in a write, and trusts only the
+    certificate in its directory.
+    """
 
     driver = "opcua"
     more_tags = (
-        ("pulse", 'node = "nsu=urn:plc;s=T", method = "nsu=urn:plc;s=pulse", type = "bool", access = "w", action = true'),
+        (
+            "pulse",
+            (
+                'node = "nsu=urn:plc;s=T", method = "nsu=urn:plc;s=pulse", type = "bool", access = '
+                '"w", action = true'
+            ),
+        ),
         ("third", 'node = "nsu=urn:plc;s=trace", type = "f64", index = 2'),
         ("misfit", 'node = "nsu=urn:plc;s=major", type = "i32"'),
         ("undefined", 'node = "nsu=urn:plc;s=undefined", type = "f64"'),
@@ -126,20 +153,51 @@ class OpcUa(Peer):
 
     def __init__(self, directory, **options):
         super().__init__(directory)
-        subprocess.run([PROGRAM, "device", "certificate", "--out", directory], check=True, capture_output=True)
+        subprocess.run(
+            [PROGRAM, "device", "certificate", "--out", directory], check=True, capture_output=True
+        )
         self.client_certificate = directory / "opcua-client.pem"
         files = {"directory": directory, "trusted": directory / "opcua-client.der"}
         files |= {"certificate": directory / "server.pem", "key": directory / "key.pem"}
-        self.options = {"port": self.port, "namespaces": ["urn:plc"], "encrypts": True, "login": None, "sessions": 100, "more": 0}
+        self.options = {
+            "port": self.port,
+            "namespaces": ["urn:plc"],
+            "encrypts": True,
+            "login": None,
+            "sessions": 100,
+            "more": 0,
+        }
         self.options |= {name: str(file) for name, file in files.items()} | options
         self.renew_certificate()
 
     def renew_certificate(self):
-        usage = "keyUsage=digitalSignature,nonRepudiation,keyEncipherment,dataEncipherment,keyCertSign"
-        request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=plc", "-addext", usage]
+        usage = (
+            "keyUsage=digitalSignature,nonRepudiation,keyEncipherment,dataEncipherment,keyCertSign"
+        )
+        request = [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "rsa:2048",
+            "-nodes",
+            "-subj",
+            "/CN=plc",
+            "-addext",
+            usage,
+        ]
         request += ["-addext", "subjectAltName=URI:urn:server,DNS:plc.invalid"]
-        subprocess.run([*request, "-keyout", self.options["key"], "-out", self.options["certificate"]], check=True, capture_output=True)
-        self.fingerprint = "sha256:" + hashlib.sha256(ssl.PEM_cert_to_DER_cert((self.dir / "server.pem").read_text())).hexdigest()
+        subprocess.run(
+            [*request, "-keyout", self.options["key"], "-out", self.options["certificate"]],
+            check=True,
+            capture_output=True,
+        )
+        self.fingerprint = (
+            "sha256:"
+            + hashlib.sha256(
+                ssl.PEM_cert_to_DER_cert((self.dir / "server.pem").read_text())
+            ).hexdigest()
+        )
 
     def start(self):
         self.arguments = [self.script, json.dumps(self.options)]
@@ -149,7 +207,11 @@ class OpcUa(Peer):
         set_secret(site, "opcua-client", self.client_certificate.read_text())
 
     def device_keys(self):
-        return f'fingerprint = "{self.fingerprint}"' if self.options["encrypts"] else 'security = "none"'
+        return (
+            f'fingerprint = "{self.fingerprint}"'
+            if self.options["encrypts"]
+            else 'security = "none"'
+        )
 
     def source(self, name):
         return f'node = "nsu=urn:plc;s={name}"'
@@ -190,10 +252,18 @@ class Frappy(Peer):
             "Mod('t', 'frappy_modules.Variables', 'Variables of all types')\n"
             "Mod('magnet', 'frappy_modules.Magnet', 'A magnet')\n"
             "Mod('stage', 'frappy_modules.Stage', 'A stage')\n"
-            "Mod('cryo', 'frappy_demo.cryo.Cryostat', 'A cryostat', T_start=10, target=10, looptime=0.1, maxpower=20, heater=4)\n"
+            "Mod('cryo', 'frappy_demo.cryo.Cryostat', 'A cryostat', T_start=10, target=10, "
+            "looptime=0.1, maxpower=20, heater=4)\n"
         )
-        self.env |= {f"FRAPPY_{name}DIR": str(directory) for name in ("CONF", "LOG", "PID")} | {"PYTHONPATH": str(HERE)}
-        self.arguments = [Path(sys.executable).with_name("frappy-server"), "-c", directory / "cfg.py", "cryo"]
+        self.env |= {f"FRAPPY_{name}DIR": str(directory) for name in ("CONF", "LOG", "PID")} | {
+            "PYTHONPATH": str(HERE)
+        }
+        self.arguments = [
+            Path(sys.executable).with_name("frappy-server"),
+            "-c",
+            directory / "cfg.py",
+            "cryo",
+        ]
 
     def device_keys(self):
         return 'equipment_id = "cryo.lab"'

@@ -1,4 +1,6 @@
-"""Adds the method `fault` to the server of asyncua_server.py. Its argument names a misbehaviour of PLCs."""
+"""Adds the method `fault` to the server of asyncua_server.py. Its argument names a misbehaviour of
+PLCs.
+"""
 
 import asyncio
 
@@ -12,7 +14,10 @@ async def add_faults(server, plc, nodes):
     server.iserver.min_session_timeout_ms = 600_000
 
     async def refuse_monitors(parameters):
-        return [ua.MonitoredItemCreateResult(ua.StatusCode(ua.StatusCodes.BadTooManyMonitoredItems)) for _ in parameters.ItemsToCreate]
+        return [
+            ua.MonitoredItemCreateResult(ua.StatusCode(ua.StatusCodes.BadTooManyMonitoredItems))
+            for _ in parameters.ItemsToCreate
+        ]
 
     async def pulses():
         for code in range(101, 111):
@@ -25,14 +30,24 @@ async def add_faults(server, plc, nodes):
         if name == "latin-1":
             await nodes["note"].write_value("90 \udcb0C")
         elif name == "malformed":
-            await nodes["trace"].write_value(ua.Variant([1.5, 2.5, 3.5], ua.VariantType.Double, Dimensions=[2, 2]))
+            await nodes["trace"].write_value(
+                ua.Variant([1.5, 2.5, 3.5], ua.VariantType.Double, Dimensions=[2, 2])
+            )
         elif name == "pulses":
             server.pulses = asyncio.create_task(pulses())
         elif name == "count sessions":
-            await nodes["count"].write_value(InternalSession._current_connections, ua.VariantType.Int32)
+            await nodes["count"].write_value(
+                InternalSession._current_connections, ua.VariantType.Int32
+            )
         elif name.endswith("monitors"):
-            subscriptions.create_monitored_items = refuse_monitors if name == "refuse monitors" else create_monitors
+            subscriptions.create_monitored_items = (
+                refuse_monitors if name == "refuse monitors" else create_monitors
+            )
         else:
-            await server.get_node(ua.ObjectIds.Server_ServerStatus_State).write_value(ua.ServerState[name], ua.VariantType.Int32)
+            await server.get_node(ua.ObjectIds.Server_ServerStatus_State).write_value(
+                ua.ServerState[name], ua.VariantType.Int32
+            )
 
-    await plc.add_method(ua.NodeId("fault", index), f"{index}:fault", fault, [ua.VariantType.String], [])
+    await plc.add_method(
+        ua.NodeId("fault", index), f"{index}:fault", fault, [ua.VariantType.String], []
+    )

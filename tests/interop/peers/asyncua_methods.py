@@ -1,4 +1,6 @@
-"""Adds the object `balance` to the server of asyncua_server.py, with an enumeration and a long method. Can also slow down renewals."""
+"""Adds the object `balance` to the server of asyncua_server.py, with an enumeration and a long
+method. Can also slow down renewals.
+"""
 
 import asyncio
 import time
@@ -12,8 +14,12 @@ from asyncua.common.structures104 import new_enum
 async def add_balance(server: Server, index: int) -> None:
     balance = await server.nodes.objects.add_object(ua.NodeId("balance", index), f"{index}:balance")
     speeds = (await new_enum(server, index, "Speed", ["rest", "slow", "fast"])).nodeid
-    speed = await balance.add_variable(ua.NodeId("speed", index), f"{index}:speed", 0, ua.VariantType.Int32, datatype=speeds)
-    is_stable = await balance.add_variable(ua.NodeId("is_stable", index), f"{index}:is_stable", False)
+    speed = await balance.add_variable(
+        ua.NodeId("speed", index), f"{index}:speed", 0, ua.VariantType.Int32, datatype=speeds
+    )
+    is_stable = await balance.add_variable(
+        ua.NodeId("is_stable", index), f"{index}:is_stable", False
+    )
     await speed.set_writable()
     await is_stable.set_writable()
 
@@ -28,11 +34,15 @@ async def add_balance(server: Server, index: int) -> None:
                 return 12.5
 
     argument = ua.Argument(Name="Speed", DataType=speeds, ValueRank=-1)
-    await balance.add_method(ua.NodeId("weigh", index), f"{index}:weigh", weigh, [argument], [ua.VariantType.Double])
+    await balance.add_method(
+        ua.NodeId("weigh", index), f"{index}:weigh", weigh, [argument], [ua.VariantType.Double]
+    )
 
 
 def slow_down_renewals(counter: Node) -> None:
-    """Grants short-lived channels, and needs 3 s for each renewal. `counter` becomes 100 after the first."""
+    """Grants short-lived channels, and needs 3 s for each renewal. `counter` becomes 100 after the
+    first.
+    """
     open_channel, tasks = SecureConnection.open, []
 
     def open_slowly(connection: SecureConnection, parameters: Any, server: Any) -> Any:

@@ -1,4 +1,6 @@
-"""An OPC UA server of asyncua that behaves like a small PLC. Its argument is the JSON of `OpcUa.options`."""
+"""An OPC UA server of asyncua that behaves like a small PLC. Its argument is the JSON of
+`OpcUa.options`.
+"""
 
 import asyncio
 import json
@@ -19,7 +21,9 @@ Type = ua.VariantType
 
 class Users:
     def get_user(self, _, username=None, password=None, certificate=None):
-        return User(role=UserRole.User) if options["login"] in (None, [username, password]) else None
+        return (
+            User(role=UserRole.User) if options["login"] in (None, [username, password]) else None
+        )
 
 
 async def check_client(certificate, _):
@@ -36,7 +40,9 @@ async def create_server():
     server.set_match_discovery_client_ip(False)
     server.set_match_discovery_endpoint_url(False)
     policy = ua.SecurityPolicyType
-    server.set_security_policy([policy.Basic256Sha256_SignAndEncrypt if options["encrypts"] else policy.NoSecurity])
+    server.set_security_policy(
+        [policy.Basic256Sha256_SignAndEncrypt if options["encrypts"] else policy.NoSecurity]
+    )
     await server.load_certificate(options["certificate"])
     await server.load_private_key(options["key"])
     if options["encrypts"]:
@@ -47,26 +53,45 @@ async def create_server():
 
 async def main():
     server, nodes = await create_server(), {}
-    index = [await server.register_namespace(uri) for uri in options["namespaces"]][options["namespaces"].index("urn:plc")]
+    index = [await server.register_namespace(uri) for uri in options["namespaces"]][
+        options["namespaces"].index("urn:plc")
+    ]
     plc = await server.nodes.objects.add_object(ua.NodeId("T", index), f"{index}:T")
 
     async def add(name, value, kind=Type.Double, is_writable=False, status=None):
-        node = nodes[name] = await plc.add_variable(ua.NodeId(name, index), f"{index}:{name}", value, kind)
+        node = nodes[name] = await plc.add_variable(
+            ua.NodeId(name, index), f"{index}:{name}", value, kind
+        )
         await node.set_writable(is_writable)
         if status:
-            await node.write_value(ua.DataValue(ua.Variant(value, kind), ua.StatusCode(getattr(ua.StatusCodes, status))))
+            await node.write_value(
+                ua.DataValue(
+                    ua.Variant(value, kind), ua.StatusCode(getattr(ua.StatusCodes, status))
+                )
+            )
         return node
 
     async def count(name):
         await nodes[name].write_value(await nodes[name].read_value() + 1, Type.Int32)
 
     level = await add("level", 20.0, is_writable=True)
-    await level.write_attribute(ua.AttributeIds.Description, ua.DataValue(ua.Variant(ua.LocalizedText("Helium level"))))
+    await level.write_attribute(
+        ua.AttributeIds.Description, ua.DataValue(ua.Variant(ua.LocalizedText("Helium level")))
+    )
     await level.add_property(ua.NodeId("range", index), "0:EURange", ua.Range(0.0, 100.0))
-    await level.add_property(ua.NodeId("unit", index), "0:EngineeringUnits", ua.EUInformation(DisplayName=ua.LocalizedText("K")))
+    await level.add_property(
+        ua.NodeId("unit", index),
+        "0:EngineeringUnits",
+        ua.EUInformation(DisplayName=ua.LocalizedText("K")),
+    )
     mode = await add("mode", 0, Type.UInt16, True)
-    states = [ua.EnumValueType(code, ua.LocalizedText(text)) for code, text in enumerate(["off", "heat", "cool"])]
-    await mode.add_property(ua.NodeId("states", index), "0:EnumValues", ua.Variant(states, Type.ExtensionObject))
+    states = [
+        ua.EnumValueType(code, ua.LocalizedText(text))
+        for code, text in enumerate(["off", "heat", "cool"])
+    ]
+    await mode.add_property(
+        ua.NodeId("states", index), "0:EnumValues", ua.Variant(states, Type.ExtensionObject)
+    )
     for arguments in [
         ("writes", 0, Type.Int32),
         ("pulses", 0, Type.Int32),
@@ -98,7 +123,11 @@ async def main():
         for subscription in server.iserver.subscription_service.subscriptions.values():
             await subscription.stop()
 
-    for name, method, inputs in [("pulse", pulse, []), ("fill", fill, [Type.Double]), ("silence", silence, [])]:
+    for name, method, inputs in [
+        ("pulse", pulse, []),
+        ("fill", fill, [Type.Double]),
+        ("silence", silence, []),
+    ]:
         await plc.add_method(ua.NodeId(name, index), f"{index}:{name}", method, inputs, [])
 
     service, write = server.iserver.attribute_service, server.iserver.attribute_service.write

@@ -6,7 +6,15 @@ from caproto.server.common import VirtualCircuit
 
 
 class Variables(PVGroup):
-    level = pvproperty(value=20.0, units="K", precision=2, lower_ctrl_limit=0, upper_ctrl_limit=100, doc="Helium level", record="ao")
+    level = pvproperty(
+        value=20.0,
+        units="K",
+        precision=2,
+        lower_ctrl_limit=0,
+        upper_ctrl_limit=100,
+        doc="Helium level",
+        record="ao",
+    )
     writes = pvproperty(value=0)
     pulse = pvproperty(value=False)
     pulses = pvproperty(value=0)
@@ -34,13 +42,20 @@ class Variables(PVGroup):
     async def broken(self, instance, async_lib):
         await self.broken.alarm.write(status=AlarmStatus.HIHI, severity=AlarmSeverity.INVALID_ALARM)
         await self.major.alarm.write(status=AlarmStatus.HIHI, severity=AlarmSeverity.MAJOR_ALARM)
-        await self.undefined.alarm.write(status=AlarmStatus.UDF, severity=AlarmSeverity.INVALID_ALARM)
-        await self.doubtful.alarm.write(status=AlarmStatus.DISABLE, severity=AlarmSeverity.MINOR_ALARM)
+        await self.undefined.alarm.write(
+            status=AlarmStatus.UDF, severity=AlarmSeverity.INVALID_ALARM
+        )
+        await self.doubtful.alarm.write(
+            status=AlarmStatus.DISABLE, severity=AlarmSeverity.MINOR_ALARM
+        )
 
 
 async def ignore_hung_reads(circuit, command, process=VirtualCircuit._process_command):
     """Answers no read of `hung` until `flag` is set, like a gateway whose IOC hangs."""
-    is_hung = isinstance(command, ReadNotifyRequest) and circuit.circuit.channels_sid[command.sid].name == "T:hung"
+    is_hung = (
+        isinstance(command, ReadNotifyRequest)
+        and circuit.circuit.channels_sid[command.sid].name == "T:hung"
+    )
     return [] if is_hung and variables.flag.value != "On" else await process(circuit, command)
 
 

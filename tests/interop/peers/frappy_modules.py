@@ -4,7 +4,16 @@ import time
 from pathlib import Path
 
 from frappy.core import BUSY, DISABLED, ERROR, IDLE, Command, Drivable, Parameter, Readable
-from frappy.datatypes import ArrayOf, BoolType, EnumType, FloatRange, IntRange, ScaledInteger, StatusType, StringType
+from frappy.datatypes import (
+    ArrayOf,
+    BoolType,
+    EnumType,
+    FloatRange,
+    IntRange,
+    ScaledInteger,
+    StatusType,
+    StringType,
+)
 from frappy.errors import HardwareError, IsBusyError
 
 
@@ -42,7 +51,9 @@ class Variables(Readable):
 
 
 class Magnet(Drivable):
-    """It is busy from a new target until the command `finish`, and meanwhile refuses another one."""
+    """It is busy from a new target until the command `finish`, and meanwhile refuses another
+    one.
+    """
 
     value = Parameter("Field", FloatRange(unit="T"), default=0)
     target = Parameter("Target field", FloatRange(-5, 5, unit="$"), default=0)

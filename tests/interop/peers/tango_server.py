@@ -11,7 +11,11 @@ class Supply(Device):
 
     @attribute(dtype=float)
     def voltage(self):
-        return self.resets, time.time(), AttrQuality.ATTR_INVALID if self.amperes > 4 else AttrQuality.ATTR_VALID
+        return (
+            self.resets,
+            time.time(),
+            AttrQuality.ATTR_INVALID if self.amperes > 4 else AttrQuality.ATTR_VALID,
+        )
 
     @attribute(dtype=float, max_value=8)
     def current(self):

@@ -1,4 +1,5 @@
-"""`labkeeper dev`: runs drivers from their source files on a node of their own, and reloads them when they are saved.
+"""`labkeeper dev`: runs drivers from their source files on a node of their own, and reloads them
+when they are saved.
 
     __main__ ─► session ─┬► node       starts and stops the process
                          ├► loader     copies a driver, imports the copy in `describe`, and applies its device
@@ -6,4 +7,4 @@
                          └► shutdown   stops programs, and writes safe values
 
 The node is an ordinary one. `folder` describes the files.
-"""
+"""  # noqa: E501

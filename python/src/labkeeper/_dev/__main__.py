@@ -1,4 +1,6 @@
-"""The command line of `labkeeper dev`. The exit status is 0 after an orderly stop, 2 for invalid input, and otherwise 1."""
+"""The command line of `labkeeper dev`. The exit status is 0 after an orderly stop, 2 for invalid
+input, and otherwise 1.
+"""
 
 from __future__ import annotations
 
@@ -32,12 +34,14 @@ examples:
   labkeeper dev                    start the devices of the last time
   labkeeper dev --remove gauge
 
-The devices and their data are kept in the directory .labkeeper. While it runs, a second `labkeeper dev` adds or removes devices."""
+The devices and their data are kept in the directory .labkeeper. While it runs, a second `labkeeper dev` adds or removes devices."""  # noqa: E501
 
 
 def _port(text: str) -> int:
     if not text.isdecimal() or not 0 < int(text) < 2**16 - 2 * HTTP_OFFSET:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a port from 1 to {2**16 - 2 * HTTP_OFFSET - 1}")
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a port from 1 to {2**16 - 2 * HTTP_OFFSET - 1}"
+        )
     return int(text)
 
 
@@ -45,29 +49,71 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="labkeeper dev",
         usage="%(prog)s [FILE [options of the file]]... [options]",
-        description="Run Python drivers on this host with the web UI and the history, and reload them when they are saved",
+        description=(
+            "Run Python drivers on this host with the web UI and the history, and reload them when "
+            "they are saved"
+        ),
         epilog=_EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
     add = parser.add_argument
-    add("path", nargs="?", metavar="FILE", help="a file with a driver or a program, or a driver's directory")
-    add("--remove", action="append", default=[], metavar="NAME", help="remove a device; its history stays")
-    add("--port", type=_port, help=f"the first port to try (default: {PORT_DEFAULT}); the web UI is {HTTP_OFFSET} above it")
-    add("--leave-outputs", action="store_true", help="at the exit, do not stop runs and moves, and write no safe values")
+    add(
+        "path",
+        nargs="?",
+        metavar="FILE",
+        help="a file with a driver or a program, or a driver's directory",
+    )
+    add(
+        "--remove",
+        action="append",
+        default=[],
+        metavar="NAME",
+        help="remove a device; its history stays",
+    )
+    add(
+        "--port",
+        type=_port,
+        help=(
+            f"the first port to try (default: {PORT_DEFAULT}); the web UI is {HTTP_OFFSET} above it"
+        ),
+    )
+    add(
+        "--leave-outputs",
+        action="store_true",
+        help="at the exit, do not stop runs and moves, and write no safe values",
+    )
     add("--program", help=argparse.SUPPRESS)
     add = parser.add_argument_group("options of a file, which are remembered").add_argument
     add("--link", metavar="ADDRESS", help=f"{LINK_HELP}; or own if the class connects by itself")
     add("--device", metavar="NAME", help="default: the name of the file")
-    add("--class", dest="class_name", metavar="NAME", help="the driver class; required if there are several")
-    add("--set", type=parse_setting, action="append", default=[], metavar="NAME=VALUE", help="an argument of __init__")
-    add("--segment", metavar="NAME", help=f"the first part of the tags' names (default: {SEGMENT_DEFAULT})")
+    add(
+        "--class",
+        dest="class_name",
+        metavar="NAME",
+        help="the driver class; required if there are several",
+    )
+    add(
+        "--set",
+        type=parse_setting,
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
+        help="an argument of __init__",
+    )
+    add(
+        "--segment",
+        metavar="NAME",
+        help=f"the first part of the tags' names (default: {SEGMENT_DEFAULT})",
+    )
     add("--timeout", metavar="DURATION", help="timeout of one method call (default: 1s)")
     return parser
 
 
 def split_by_file(words: list[str]) -> list[list[str]]:
-    """Returns each file with the options that follow it. Options before the first file belong to that file."""
+    """Returns each file with the options that follow it. Options before the first file belong to
+    that file.
+    """
     groups: list[list[str]] = [[]]
     has_file = is_value = False
     for word in words:
@@ -81,24 +127,44 @@ def split_by_file(words: list[str]) -> list[list[str]]:
 
 
 def named_devices(groups: list[argparse.Namespace], listed: dict[str, Device]) -> dict[str, Device]:
-    """Returns the devices of the command line. Options that it leaves out are those of the last time, except that `--set` replaces all."""
+    """Returns the devices of the command line. Options that it leaves out are those of the last
+    time, except that `--set` replaces all.
+    """
     named: dict[str, Device] = {}
     for group in groups:
-        given = {key: value for key in ("class_name", "segment", "timeout") if (value := getattr(group, key))}
+        given = {
+            key: value
+            for key in ("class_name", "segment", "timeout")
+            if (value := getattr(group, key))
+        }
         given |= {"link": normalize(group.link)} if group.link else {}
         given |= {"settings": dict(group.set)} if group.set else {}
         if not group.path:
             if given or group.device:
-                raise ConfigError("name the driver's file, like `labkeeper dev oven.py --link tcp://HOST:PORT`")
+                raise ConfigError(
+                    "name the driver's file, like `labkeeper dev oven.py --link tcp://HOST:PORT`"
+                )
             continue
         path = os.path.normpath(group.path)
-        with_this_file = [name for name, device in listed.items() if os.path.abspath(device.path) == os.path.abspath(path)]
-        name = group.device or (with_this_file[0] if with_this_file else open_code(Path(path)).module)
+        with_this_file = [
+            name
+            for name, device in listed.items()
+            if os.path.abspath(device.path) == os.path.abspath(path)
+        ]
+        name = group.device or (
+            with_this_file[0] if with_this_file else open_code(Path(path)).module
+        )
         if len(with_this_file) > 1 and not group.device and given:
-            raise ConfigError(f"{' and '.join(with_this_file)} use {path}; choose one with --device")
+            raise ConfigError(
+                f"{' and '.join(with_this_file)} use {path}; choose one with --device"
+            )
         if name in named:
-            raise ConfigError(f"two devices would be called {name}; give one of them another name with --device")
-        named[name] = dataclasses.replace(listed[name] if name in with_this_file else Device(path), **given)
+            raise ConfigError(
+                f"two devices would be called {name}; give one of them another name with --device"
+            )
+        named[name] = dataclasses.replace(
+            listed[name] if name in with_this_file else Device(path), **given
+        )
     return named
 
 
@@ -123,9 +189,14 @@ def _isolate_from_other_sites() -> None:
 def run(groups: list[argparse.Namespace]) -> bool:
     folder, program = Folder(Path.cwd()), groups[0].program or "labkeeper"
     listed = folder.devices()
-    named, removed = named_devices(groups, listed), [name for group in groups for name in group.remove]
+    named, removed = (
+        named_devices(groups, listed),
+        [name for group in groups for name in group.remove],
+    )
     if not named and not folder.device_list.exists():
-        raise ConfigError("this directory has no devices yet; start with `labkeeper dev FILE --link ADDRESS`")
+        raise ConfigError(
+            "this directory has no devices yet; start with `labkeeper dev FILE --link ADDRESS`"
+        )
     for name in removed:
         if name not in listed:
             raise ConfigError(f"there is no device {name}; {suggestion(name, listed)}")
@@ -137,10 +208,15 @@ def run(groups: list[argparse.Namespace]) -> bool:
         with folder.editing():
             if port := running_port(folder.root):
                 change_devices(folder, Loader(folder, cli_at(program, port)), port, named, removed)
-                say(f"another `labkeeper dev` runs in this directory, and reloads the files; its web UI is {web_ui(port)}")
+                say(
+                    "another `labkeeper dev` runs in this directory, and reloads the files; its "
+                    f"web UI is {web_ui(port)}"
+                )
                 return True
             if removed and not named:
-                folder.save({name: device for name, device in listed.items() if name not in removed})
+                folder.save(
+                    {name: device for name, device in listed.items() if name not in removed}
+                )
                 say(f"{', '.join(removed)} will not be started again; the history stays")
                 return True
             first_port = next((group.port for group in groups if group.port), PORT_DEFAULT)
@@ -162,15 +238,23 @@ def run(groups: list[argparse.Namespace]) -> bool:
         say("stopping")
     finally:
         _ignore_stop_signals()
-        is_at_rest = session is None or session.stop(leave_outputs=any(group.leave_outputs for group in groups))
+        is_at_rest = session is None or session.stop(
+            leave_outputs=any(group.leave_outputs for group in groups)
+        )
     return is_at_rest
 
 
 def _say_ready(port: int, other_site: str | None) -> None:
     if other_site and other_site != f"127.0.0.1:{port}":
-        say(f"warning: LABKEEPER_ENDPOINTS sends your commands and labkeeper.connect() to {other_site}; unset it to use this node")
+        say(
+            "warning: LABKEEPER_ENDPOINTS sends your commands and labkeeper.connect() to "
+            f"{other_site}; unset it to use this node"
+        )
     if port != PORT_DEFAULT:
-        say(f"clients in this directory find the node; elsewhere, set LABKEEPER_ENDPOINTS=127.0.0.1:{port}")
+        say(
+            "clients in this directory find the node; elsewhere, set "
+            f"LABKEEPER_ENDPOINTS=127.0.0.1:{port}"
+        )
     say(f"the web UI is at {web_ui(port)}; save a file to reload it, and press Ctrl-C to stop")
 
 
@@ -178,7 +262,8 @@ def main() -> None:
     parser = _parser()
     groups = [parser.parse_args(words) for words in split_by_file(sys.argv[1:])]
     for number in _STOP_SIGNALS:
-        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # `nohup` stays in effect.
+        # `nohup` stays in effect.
+        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, _interrupt_once)
     try:
         sys.exit(0 if run(groups) else 1)

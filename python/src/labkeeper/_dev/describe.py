@@ -1,6 +1,8 @@
-"""Imports a copy of a driver, and writes its class and tags to a file as JSON. It runs in a process of its own, which any import may break.
+"""Imports a copy of a driver, and writes its class and tags to a file as JSON. It runs in a process
+of its own, which any import may break.
 
-Arguments: the copy's directory, the file for the result, and the request as JSON. After an error, it prints the reason and writes no file.
+Arguments: the copy's directory, the file for the result, and the request as JSON. After an error,
+it prints the reason and writes no file.
 """
 
 from __future__ import annotations
@@ -18,7 +20,13 @@ from ..driver._port import ConfigError
 from ..driver._runtime import kill_process_group
 
 
-def describe(code: Code, class_name: str | None, active_class: str | None, link: str, settings: dict[str, Any]) -> dict[str, Any]:
+def describe(
+    code: Code,
+    class_name: str | None,
+    active_class: str | None,
+    link: str,
+    settings: dict[str, Any],
+) -> dict[str, Any]:
     # The running class stays the choice when the user adds a second one.
     cls = code.load(class_name or (active_class if active_class in code.classes() else None))
     check_settings(cls, settings)
@@ -33,17 +41,26 @@ def describe(code: Code, class_name: str | None, active_class: str | None, link:
 
 
 def explain(error: BaseException, folder: Path) -> str:
-    """Returns the traceback from the driver's first frame to its last, or only the message if the driver has no frame."""
+    """Returns the traceback from the driver's first frame to its last, or only the message if the
+    driver has no frame.
+    """
     report = traceback.TracebackException.from_exception(error)
-    own = [index for index, frame in enumerate(report.stack) if frame.filename.startswith(str(folder))]
+    own = [
+        index for index, frame in enumerate(report.stack) if frame.filename.startswith(str(folder))
+    ]
     if isinstance(error, ConfigError) and not own:
         return str(error)
     report.stack[:] = report.stack[own[0] : own[-1] + 1] if own else []
     text = "".join(report.format()).rstrip()
     if isinstance(error, ModuleNotFoundError):
-        text += f"\ninstall the package that has this module with: {sys.executable} -m pip install PACKAGE"
+        text += (
+            f"\ninstall the package that has this module with: {sys.executable} -m pip install "
+            "PACKAGE"
+        )
     if isinstance(error, SystemExit):
-        text += '\nthe file exits when it is imported; put that code under `if __name__ == "__main__":`'
+        text += (
+            '\nthe file exits when it is imported; put that code under `if __name__ == "__main__":`'
+        )
     return text
 
 

@@ -1,4 +1,5 @@
-"""The directory `.labkeeper`, in which `labkeeper dev` keeps everything about the directory that it was started in.
+"""The directory `.labkeeper`, in which `labkeeper dev` keeps everything about the directory that it
+was started in.
 
 devices.json  the devices, each with its file and options
 drivers/      a copy of each version that the node runs, in the layout of `driver install`
@@ -29,7 +30,9 @@ if sys.platform != "win32":  # The tools of `labkeeper driver` import this modul
 
 @dataclass(frozen=True)
 class Device:
-    """A device as the command line has described it. `path` is relative to the directory that `dev` was started in, or absolute."""
+    """A device as the command line has described it. `path` is relative to the directory that `dev`
+    was started in, or absolute.
+    """
 
     path: str
     link: str | None = None
@@ -43,20 +46,34 @@ class Folder:
     def __init__(self, root: Path) -> None:
         self.root = root
         self.path = root / STATE_DIR
-        self.drivers, self.python, self.device_list = self.path / "drivers", self.path / "python", self.path / "devices.json"
+        self.drivers, self.python, self.device_list = (
+            self.path / "drivers",
+            self.path / "python",
+            self.path / "devices.json",
+        )
         self._held: list[IO[str]] = []
 
     def devices(self) -> dict[str, Device]:
         try:
-            return {name: Device(**keys) for name, keys in json.loads(self.device_list.read_text("utf-8")).items()}
+            return {
+                name: Device(**keys)
+                for name, keys in json.loads(self.device_list.read_text("utf-8")).items()
+            }
         except FileNotFoundError:
             return {}
         except (ValueError, TypeError, AttributeError) as error:
-            raise ConfigError(f"{self.device_list}: {error}; delete this file, and name all drivers again") from None
+            raise ConfigError(
+                f"{self.device_list}: {error}; delete this file, and name all drivers again"
+            ) from None
 
     def save(self, devices: dict[str, Device]) -> None:
         new = self.device_list.with_suffix(".new")
-        new.write_text(json.dumps({name: dataclasses.asdict(device) for name, device in devices.items()}, indent=2), "utf-8")
+        new.write_text(
+            json.dumps(
+                {name: dataclasses.asdict(device) for name, device in devices.items()}, indent=2
+            ),
+            "utf-8",
+        )
         new.replace(self.device_list)
 
     @contextlib.contextmanager

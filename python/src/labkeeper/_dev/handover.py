@@ -1,4 +1,6 @@
-"""Keeps `labkeeper dev` and a real site from controlling one instrument, when `driver deploy` moves a driver there."""
+"""Keeps `labkeeper dev` and a real site from controlling one instrument, when `driver deploy` moves
+a driver there.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +23,14 @@ def _has_source(folder: Folder, device: Device, source: Path) -> bool:
 
 
 def _devices_at(folder: Folder, source: Path, link: str) -> list[str]:
-    """Returns the devices at this address, whatever their options. The link `own` names no address, so the file stands for it."""
+    """Returns the devices at this address, whatever their options. The link `own` names no address,
+    so the file stands for it.
+    """
     return [
         name
         for name, device in folder.devices().items()
-        if (device.link or "").partition("?")[0] == link.partition("?")[0] and (link != "own" or _has_source(folder, device, source))
+        if (device.link or "").partition("?")[0] == link.partition("?")[0]
+        and (link != "own" or _has_source(folder, device, source))
     ]
 
 
@@ -38,24 +43,38 @@ def remembered(source: Path, name: str) -> Device | None:
 
 
 def check_is_other_site(source: Path, endpoint: str | None) -> None:
-    if any((port := running_port(folder.root)) and endpoint == f"127.0.0.1:{port}" for folder in _folders(source)):
-        raise ConfigError(f"{endpoint} is the node of `labkeeper dev`, which reloads saved files itself; name your site with --endpoint")
+    if any(
+        (port := running_port(folder.root)) and endpoint == f"127.0.0.1:{port}"
+        for folder in _folders(source)
+    ):
+        raise ConfigError(
+            f"{endpoint} is the node of `labkeeper dev`, which reloads saved files itself; name "
+            "your site with --endpoint"
+        )
 
 
 def check_is_released(source: Path, link: str) -> None:
     for folder in _folders(source):
         if running_port(folder.root) and (names := _devices_at(folder, source, link)):
             raise ConfigError(
-                f"`labkeeper dev` controls this instrument; stop it, or run `labkeeper dev --remove {names[0]}` in {folder.root}"
+                "`labkeeper dev` controls this instrument; stop it, or run `labkeeper dev --remove "
+                f"{names[0]}` in {folder.root}"
             )
 
 
 def forget(source: Path, link: str) -> list[str]:
-    """Takes the instrument off the lists of `labkeeper dev`, which would start it again. Returns notes for the user."""
+    """Takes the instrument off the lists of `labkeeper dev`, which would start it again. Returns
+    notes for the user.
+    """
     notes = []
     for folder in _folders(source):
         if names := _devices_at(folder, source, link):
             with folder.editing():
-                folder.save({name: device for name, device in folder.devices().items() if name not in names})
-            notes.append(f"`labkeeper dev` will not start {', '.join(names)} again; the history until now stays in {folder.path}")
+                folder.save(
+                    {name: device for name, device in folder.devices().items() if name not in names}
+                )
+            notes.append(
+                f"`labkeeper dev` will not start {', '.join(names)} again; the history until now "
+                f"stays in {folder.path}"
+            )
     return notes

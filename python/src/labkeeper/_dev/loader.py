@@ -1,7 +1,9 @@
-"""Loads one version of a driver: copies its files, imports the copy in another process, and applies its device to the site.
+"""Loads one version of a driver: copies its files, imports the copy in another process, and applies
+its device to the site.
 
-The site changes last, so the previous version keeps running after any error. The node runs only copies, so even a driver that restarts
-never sees a broken file. The rest of the site's configuration is kept, including edits of the user.
+The site changes last, so the previous version keeps running after any error. The node runs only
+copies, so even a driver that restarts never sees a broken file. The rest of the site's
+configuration is kept, including edits of the user.
 """
 
 from __future__ import annotations
@@ -27,8 +29,9 @@ from ..driver._script import Script, open_code
 from ..driver.bench import START_S
 from .folder import Device, Folder
 
-# A node that starts runs its previous configuration, which may lead to an instrument that the user has just removed or replaced. A driver
-# process therefore waits until its version is enabled. The digest of a version covers its link.
+# A node that starts runs its previous configuration, which may lead to an instrument that the user
+# has just removed or replaced. A driver process therefore waits until its version is enabled. The
+# digest of a version covers its link.
 _LAUNCHER = """\
 #!/bin/sh
 until [ -e "${0%/*}/../enabled" ]; do command -p sleep 0.1; done
@@ -68,10 +71,21 @@ class Loader:
     def _apply(self, version: str, text: str, reason: str) -> None:
         self._site_file.write_text(text, "utf-8")
         try:
-            self._cli.query("site", "apply", self._site_file, "--overwrite", f"--base-version={version}", f"--reason={reason}")
+            self._cli.query(
+                "site",
+                "apply",
+                self._site_file,
+                "--overwrite",
+                f"--base-version={version}",
+                f"--reason={reason}",
+            )
         except _deploy.DeployFailed as error:
             # The position in the generated file would mislead. The message also names the key.
-            raise ConfigError(re.sub(rf"{re.escape(str(self._site_file))}[:\d]* ", "", str(error).partition("\n")[2])) from None
+            raise ConfigError(
+                re.sub(
+                    rf"{re.escape(str(self._site_file))}[:\d]* ", "", str(error).partition("\n")[2]
+                )
+            ) from None
 
     def load(self, name: str, device: Device) -> Loaded:
         version, text, devices = self._fetch()
@@ -84,11 +98,20 @@ class Loader:
         copy = self._copy(code, device)
         described = self._describe(copy, code, device, active.get("class"))
         if device.link and device.link.startswith("host://"):
-            raise ConfigError("a driver host runs its own copy of the code, which cannot be reloaded from here; use another --link")
+            raise ConfigError(
+                "a driver host runs its own copy of the code, which cannot be reloaded from here; "
+                "use another --link"
+            )
         if not described["is_program"] and not device.link:
-            raise ConfigError(f"{described['class']} needs its instrument's address: put --link ADDRESS after {device.path}, or --link own")
+            raise ConfigError(
+                f"{described['class']} needs its instrument's address: put --link ADDRESS after "
+                f"{device.path}, or --link own"
+            )
         if described["is_program"] and device.link:
-            raise ConfigError(f"{described['class']} is a program, which has no link; put --link after the file of its instrument")
+            raise ConfigError(
+                f"{described['class']} is a program, which has no link; put --link after the file "
+                "of its instrument"
+            )
         if active and active["digest"] != copy.name and not described["resumes"]:
             self._check_is_idle(name, active)
         keys = {
@@ -103,14 +126,18 @@ class Loader:
             "open_timeout": described["open_timeout"] or active.get("open_timeout"),
         }
         text = _site_file.add_segment(text, str(keys["segment"]))
-        text, notes = _site_file.update_site(text, name, keys, described["tags"], overwrite_changed=True, previous=previous)
+        text, notes = _site_file.update_site(
+            text, name, keys, described["tags"], overwrite_changed=True, previous=previous
+        )
         if isinstance(code, Script) and (warning := code.unlisted_data()):
             notes.append(warning)
         (copy / "tags.json").write_text(json.dumps(described["tags"]), "utf-8")
         self._apply(version, text, f"load {device.path}")
         self._enable_copy(copy)
         path, is_changed = f"{keys['segment']}/{name}", active.get("digest") != copy.name
-        return Loaded(path, described["class"], device.link or "", described["tags"], notes, is_changed)
+        return Loaded(
+            path, described["class"], device.link or "", described["tags"], notes, is_changed
+        )
 
     def remove(self, name: str) -> None:
         version, text, devices = self._fetch()
@@ -119,8 +146,14 @@ class Loader:
             self._apply(version, _site_file.remove_table(text, ["devices", name]), f"remove {name}")
 
     def unlisted(self, listed: dict[str, Device]) -> list[str]:
-        """Returns the devices that were loaded here, and have been taken off the list while the node was stopped."""
-        return [name for name, keys in self._fetch()[2].items() if name not in listed and self._stored_tags(keys.get("digest", ""))]
+        """Returns the devices that were loaded here, and have been taken off the list while the
+        node was stopped.
+        """
+        return [
+            name
+            for name, keys in self._fetch()[2].items()
+            if name not in listed and self._stored_tags(keys.get("digest", ""))
+        ]
 
     def enable(self, name: str) -> bool:
         """Lets the device's active version run. Returns whether there is one."""
@@ -136,7 +169,10 @@ class Loader:
 
     def _check_is_idle(self, name: str, active: dict[str, Any]) -> None:
         if _deploy.has_run_in_progress(self._cli, name, active):
-            raise RunInProgress(f"{name} has a run in progress; to end it, run `labkeeper set {active['segment']}/{name}/running false`")
+            raise RunInProgress(
+                f"{name} has a run in progress; to end it, run `labkeeper set "
+                f"{active['segment']}/{name}/running false`"
+            )
 
     def _stored_tags(self, digest: str) -> dict[str, dict[str, Any]] | None:
         file = self._folder.drivers / digest / "tags.json"
@@ -156,21 +192,52 @@ class Loader:
         (staging / "bin").mkdir()
         (staging / "bin/python").write_text(_LAUNCHER)
         (staging / "bin/python").chmod(0o755)
-        digest = hashlib.sha256(f"{Code(staging / 'code').digest()} {device!r}".encode()).hexdigest()[:32]
+        digest = hashlib.sha256(
+            f"{Code(staging / 'code').digest()} {device!r}".encode()
+        ).hexdigest()[:32]
         copy = staging.with_name(digest)
         return copy if copy.exists() else staging.rename(copy)
 
-    def _describe(self, copy: Path, code: Code, device: Device, active_class: str | None) -> dict[str, Any]:
+    def _describe(
+        self, copy: Path, code: Code, device: Device, active_class: str | None
+    ) -> dict[str, Any]:
         link = device.link or "none"
-        request = json.dumps({"class_name": device.class_name, "active_class": active_class, "link": link, "settings": device.settings})
-        with tempfile.TemporaryDirectory() as scratch, Path(scratch, "output").open("w+", errors="replace") as output:
+        request = json.dumps(
+            {
+                "class_name": device.class_name,
+                "active_class": active_class,
+                "link": link,
+                "settings": device.settings,
+            }
+        )
+        with (
+            tempfile.TemporaryDirectory() as scratch,
+            Path(scratch, "output").open("w+", errors="replace") as output,
+        ):
             result = Path(scratch, "result.json")
-            command: list[str | Path] = [self._folder.python, "-u", "-m", "labkeeper._dev.describe", copy / "code", result, request]
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True)
+            command: list[str | Path] = [
+                self._folder.python,
+                "-u",
+                "-m",
+                "labkeeper._dev.describe",
+                copy / "code",
+                result,
+                request,
+            ]
+            process = subprocess.Popen(
+                command,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
             try:
                 process.wait(START_S)
             except subprocess.TimeoutExpired:
-                raise ConfigError(f"the import did not end within {START_S:g} s; move slow work and loops into methods") from None
+                raise ConfigError(
+                    f"the import did not end within {START_S:g} s; move slow work and loops into "
+                    "methods"
+                ) from None
             finally:
                 with contextlib.suppress(OSError):
                     os.killpg(process.pid, signal.SIGKILL)
@@ -178,5 +245,7 @@ class Loader:
             if result.exists():
                 return dict(json.loads(result.read_text("utf-8")))
             output.seek(0)
-            reason = output.read().rstrip() or f"the import has crashed with status {process.returncode}"
+            reason = (
+                output.read().rstrip() or f"the import has crashed with status {process.returncode}"
+            )
             raise ConfigError(reason.replace(str(copy / "code"), str(code.folder)))

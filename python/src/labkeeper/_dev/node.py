@@ -22,10 +22,12 @@ HTTP_OFFSET = 80
 START_S = 60
 # A stop gives actions and `close()` less than ten seconds, and then writes the history.
 STOP_S = 30
-# Two files of this size hold days of ordinary output, and a quarter of an hour of a driver that prints in a loop.
+# Two files of this size hold days of ordinary output, and a quarter of an hour of a driver that
+# prints in a loop.
 LOG_BYTES_MAX = 10_000_000
 
-# No other node can take over, so a long lease costs nothing. It tolerates a busy laptop, and a library that blocks the interpreter.
+# No other node can take over, so a long lease costs nothing. It tolerates a busy laptop, and a
+# library that blocks the interpreter.
 _NODE_TOML = """\
 # `labkeeper dev` writes this file at each start.
 [node]
@@ -65,17 +67,24 @@ def choose_port(first: int) -> int:
     for port in range(first, first + HTTP_OFFSET):
         if _is_free(port) and _is_free(port + HTTP_OFFSET):
             return port
-    raise ConfigError(f"no port from {first} to {first + HTTP_OFFSET - 1} is available; choose others with --port")
+    raise ConfigError(
+        f"no port from {first} to {first + HTTP_OFFSET - 1} is available; choose others with --port"
+    )
 
 
 class Node:
-    """Starts the process, which the kernel kills if this one dies. `on_log` gets each line of the log, in another thread."""
+    """Starts the process, which the kernel kills if this one dies. `on_log` gets each line of the
+    log, in another thread.
+    """
 
-    def __init__(self, program: str, folder: Folder, port: int, on_log: Callable[[str], None]) -> None:
+    def __init__(
+        self, program: str, folder: Folder, port: int, on_log: Callable[[str], None]
+    ) -> None:
         self.cli, self._port, self._log_file = cli_at(program, port), port, folder.path / "node.log"
         config = folder.path / "node.toml"
         config.write_text(_NODE_TOML.format(grpc=port, http=port + HTTP_OFFSET))
-        # In a session of its own, it does not get the terminal's Ctrl-C, and can still write safe values after that.
+        # In a session of its own, it does not get the terminal's Ctrl-C, and can still write safe
+        # values after that.
         self._process = subprocess.Popen(
             [program, "node", "--config", config, "--end-with", str(os.getpid())],
             stdin=subprocess.DEVNULL,
@@ -89,7 +98,9 @@ class Node:
 
     def _read_log(self, on_log: Callable[[str], None]) -> None:
         assert self._process.stdout
-        log = logging.handlers.RotatingFileHandler(self._log_file, maxBytes=LOG_BYTES_MAX, backupCount=1, encoding="utf-8")
+        log = logging.handlers.RotatingFileHandler(
+            self._log_file, maxBytes=LOG_BYTES_MAX, backupCount=1, encoding="utf-8"
+        )
         for raw in self._process.stdout:
             self._last_line.append(line := raw.decode(errors="replace").rstrip())
             log.emit(logging.makeLogRecord({"msg": line}))
@@ -102,8 +113,15 @@ class Node:
     def check_is_running(self) -> None:
         if not self.is_running:
             self._reader.join(1)
-            reason = "".join(self._last_line) if self._process.returncode > 0 else f"status {self._process.returncode}"
-            raise DeployFailed(f"the node has exited, and the outputs stay as they are: {reason}\nits log is {self._log_file}")
+            reason = (
+                "".join(self._last_line)
+                if self._process.returncode > 0
+                else f"status {self._process.returncode}"
+            )
+            raise DeployFailed(
+                f"the node has exited, and the outputs stay as they are: {reason}\n"
+                f"its log is {self._log_file}"
+            )
 
     def form_site(self) -> None:
         """Waits until the node listens, and makes it a site of one node unless it is one."""
@@ -112,11 +130,15 @@ class Node:
             self.check_is_running()
             try:
                 socket.create_connection(("127.0.0.1", self._port), 1).close()
-                status = json.loads(self.cli.query("cluster", "status", "--json"))  # It fails until the node has elected itself.
+                # It fails until the node has elected itself.
+                status = json.loads(self.cli.query("cluster", "status", "--json"))
                 break
             except (OSError, DeployFailed) as error:
                 if time.monotonic() > deadline:
-                    raise DeployFailed(f"the node is not ready after {START_S} s: {error}\nits log is {self._log_file}") from None
+                    raise DeployFailed(
+                        f"the node is not ready after {START_S} s: {error}\n"
+                        f"its log is {self._log_file}"
+                    ) from None
             time.sleep(0.1)
         if not status["initialised"]:
             self.cli.query("cluster", "init")

@@ -1,4 +1,6 @@
-"""Prints what the drivers do: their output and crashes from the node's log, their first values, and changes of their errors."""
+"""Prints what the drivers do: their output and crashes from the node's log, their first values, and
+changes of their errors.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,10 @@ _NO_PROBLEM = ("bad:not_yet_read", "uncertain:stale")
 def say(text: str) -> None:
     """Prints a message. A terminal that has been closed must not interrupt the shutdown."""
     with contextlib.suppress(OSError):
-        os.write(sys.stdout.fileno(), f"{time.strftime('%H:%M:%S')} {text.rstrip()}\n".encode(errors="replace"))
+        os.write(
+            sys.stdout.fileno(),
+            f"{time.strftime('%H:%M:%S')} {text.rstrip()}\n".encode(errors="replace"),
+        )
 
 
 class Log:
@@ -40,7 +45,11 @@ class Log:
         if message == "driver output":
             say(self._with_source_paths(f"| {entry.get('line')}"))
         # A driver that crashes is restarted, and usually crashes in the same way again.
-        elif message.startswith("failed: ") and "/segments/" in task and self._last_failures.get(task) != message:
+        elif (
+            message.startswith("failed: ")
+            and "/segments/" in task
+            and self._last_failures.get(task) != message
+        ):
             self._last_failures[task] = message
             say(self._with_source_paths(f"a driver has {message}"))
 

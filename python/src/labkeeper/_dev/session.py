@@ -1,6 +1,8 @@
-"""One run of `labkeeper dev`: starts the node, loads the devices, reloads each when it is saved, and stops.
+"""One run of `labkeeper dev`: starts the node, loads the devices, reloads each when it is saved,
+and stops.
 
-A second `labkeeper dev` in the same directory changes the running site and the list of devices, and exits. This session then watches them.
+A second `labkeeper dev` in the same directory changes the running site and the list of devices, and
+exits. This session then watches them.
 """
 
 from __future__ import annotations
@@ -21,28 +23,42 @@ from .node import Node, web_ui
 from .report import say
 from .watch import Watch
 
-# A save is noticed after two of these intervals, which feels immediate. An editor needs milliseconds to replace a file.
+# A save is noticed after two of these intervals, which feels immediate. An editor needs
+# milliseconds to replace a file.
 POLL_S = 0.2
 # The values are fetched at every fifth poll. A flapping tag then prints at most one line a second.
 POLLS_PER_REPORT = 5
-# The most tags of a device in its first plot and its first printed values. More would make both hard to read.
+# The most tags of a device in its first plot and its first printed values. More would make both
+# hard to read.
 SHOWN_MAX = 6
-# The longest wait for an instrument at the shutdown. It equals the time that `open()` has by default.
+# The longest wait for an instrument at the shutdown. It equals the time that `open()` has by
+# default.
 COMMAND_S = 10
 
 
 def announce(loaded: Loaded, device: Device, port: int, *, with_plot: bool) -> None:
-    say(f"{loaded.path} runs {loaded.class_name} from {device.path}" + (f" at {loaded.link}" if loaded.link else ""))
+    say(
+        f"{loaded.path} runs {loaded.class_name} from {device.path}"
+        + (f" at {loaded.link}" if loaded.link else "")
+    )
     for note in loaded.notes:
         say(note)
-    numbers = [name for name, keys in loaded.tags.items() if keys["type"] in ("f64", "i64") and keys.get("access") != "w"]
+    numbers = [
+        name
+        for name, keys in loaded.tags.items()
+        if keys["type"] in ("f64", "i64") and keys.get("access") != "w"
+    ]
     if with_plot and numbers and loaded.link:
         traces = ",".join(f"{loaded.path}/{tag}" for tag in numbers[:SHOWN_MAX])
         say(f"live plot: {web_ui(port)}/trends?of={traces}&window=1min")
 
 
-def change_devices(folder: Folder, loader: Loader, port: int, named: dict[str, Device], removed: list[str]) -> list[Loaded]:
-    """Applies the command line. The list of devices gets each change only after it has succeeded."""
+def change_devices(
+    folder: Folder, loader: Loader, port: int, named: dict[str, Device], removed: list[str]
+) -> list[Loaded]:
+    """Applies the command line. The list of devices gets each change only after it has
+    succeeded.
+    """
     for name in removed:
         loader.remove(name)
         folder.save({other: device for other, device in folder.devices().items() if other != name})
@@ -65,7 +81,10 @@ class Session:
         for marker in folder.drivers.glob("*/enabled"):
             marker.unlink()
         self._node = Node(program, folder, port, report.Log(folder.drivers).show)
-        self._loader, self._lab = Loader(folder, self._node.cli), Lab(f"127.0.0.1:{port}", timeout=COMMAND_S)
+        self._loader, self._lab = (
+            Loader(folder, self._node.cli),
+            Lab(f"127.0.0.1:{port}", timeout=COMMAND_S),
+        )
         self._watches: dict[str, tuple[Device, Watch]] = {}
         self._errors: dict[str, str] = {}
         self._waiting_for_run: set[str] = set()
@@ -78,10 +97,20 @@ class Session:
         shutdown.release_control(self._lab, self._node.cli)
         self._folder.publish_port(self._port)
         listed = self._folder.devices()
-        # A device with new options has no previous version to fall back on, so its error ends the command.
+        # A device with new options has no previous version to fall back on, so its error ends the
+        # command.
         changed = {name: device for name, device in named.items() if listed.get(name) != device}
-        self._watches = {name: (device, Watch(self._folder.root / device.path)) for name, device in changed.items()}
-        for loaded in change_devices(self._folder, self._loader, self._port, changed, [*removed, *self._loader.unlisted(listed)]):
+        self._watches = {
+            name: (device, Watch(self._folder.root / device.path))
+            for name, device in changed.items()
+        }
+        for loaded in change_devices(
+            self._folder,
+            self._loader,
+            self._port,
+            changed,
+            [*removed, *self._loader.unlisted(listed)],
+        ):
             self._await_values(loaded)
         for name, device in self._folder.devices().items():
             if name not in changed:
@@ -126,8 +155,16 @@ class Session:
         except (ConfigError, DeployFailed, OSError) as error:
             watch.include_libraries()
             self._errors[name] = str(error)
-            outcome = "its previous version keeps running" if self._loader.enable(name) else f"{name} does not run"
-            remedy = "" if (self._folder.root / device.path).exists() else f"; to remove it, run `labkeeper dev --remove {name}`"
+            outcome = (
+                "its previous version keeps running"
+                if self._loader.enable(name)
+                else f"{name} does not run"
+            )
+            remedy = (
+                ""
+                if (self._folder.root / device.path).exists()
+                else f"; to remove it, run `labkeeper dev --remove {name}`"
+            )
             say(f"{device.path} was not loaded, and {outcome}:\n{error}{remedy}")
         else:
             if self._errors.pop(name, None) or loaded.is_changed or is_first:
@@ -136,7 +173,9 @@ class Session:
 
     def _await_values(self, loaded: Loaded) -> None:
         if loaded.link:
-            self._values.await_first([f"{loaded.path}/{tag}" for tag in loaded.tags][:SHOWN_MAX], datetime.now(UTC))
+            self._values.await_first(
+                [f"{loaded.path}/{tag}" for tag in loaded.tags][:SHOWN_MAX], datetime.now(UTC)
+            )
 
     def _report_values(self) -> None:
         readings = self._lab.read_all("**")
@@ -144,7 +183,12 @@ class Session:
             say(line)
         for tag, reading in readings.items():
             _, name, last = tag.split("/")
-            if name in self._waiting_for_run and last == "state" and reading.is_good and reading.value != "running":
+            if (
+                name in self._waiting_for_run
+                and last == "state"
+                and reading.is_good
+                and reading.value != "running"
+            ):
                 with self._folder.editing():
                     self._reload(name, self._watches[name][0], is_first=False)
 
@@ -152,14 +196,21 @@ class Session:
         listed = self._lab._execute(self._lab._session.call("OutageService/ListSuspendedWork")).work
         paused = {work.name: work for work in listed if work.state == "paused"}
         for name in sorted(paused.keys() - self._paused):
-            say(f"{paused[name].description}: paused, because {paused[name].cause}; to continue, run `labkeeper outage resume {name}`")
+            say(
+                f"{paused[name].description}: paused, because {paused[name].cause}; to continue, "
+                f"run `labkeeper outage resume {name}`"
+            )
         self._paused = set(paused)
 
     def stop(self, *, leave_outputs: bool) -> bool:
         """Returns whether the lab was brought to rest, if that was needed."""
         has_control = self._node.is_running and self._loader.has_enabled_a_driver
         try:
-            return leave_outputs or not has_control or shutdown.bring_to_rest(self._lab, self._node.cli)
+            return (
+                leave_outputs
+                or not has_control
+                or shutdown.bring_to_rest(self._lab, self._node.cli)
+            )
         except (LabError, DeployFailed) as error:
             say(f"warning: the outputs may NOT be at their safe values: {error}")
             return False

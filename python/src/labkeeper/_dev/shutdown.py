@@ -1,4 +1,5 @@
-"""Brings the lab to rest before the node stops. No other node takes over, so nothing would supervise it afterwards.
+"""Brings the lab to rest before the node stops. No other node takes over, so nothing would
+supervise it afterwards.
 
 The caller ignores Ctrl-C. It is accepted only during a long wait, and then the next step follows.
 """
@@ -26,29 +27,59 @@ LOCK_HOLDER = "labkeeper dev"
 
 
 def bring_to_rest(lab: Lab, cli: Cli) -> bool:
-    """Stops runs and moves, and writes the safe values. Returns whether all of that has succeeded."""
+    """Stops runs and moves, and writes the safe values. Returns whether all of that has
+    succeeded.
+    """
     devices = tomllib.loads(cli.query("site", "show")).get("devices", {})
-    tags = {f"{keys['segment']}/{name}/{tag}": table for name, keys in devices.items() for tag, table in keys.get("tags", {}).items()}
+    tags = {
+        f"{keys['segment']}/{name}/{tag}": table
+        for name, keys in devices.items()
+        for tag, table in keys.get("tags", {}).items()
+    }
     results = []
     for name, keys in devices.items():
-        if keys.get("link") == "none" and keys.get("tags", {}).keys() >= {"running", "progress", "step"}:
+        if keys.get("link") == "none" and keys.get("tags", {}).keys() >= {
+            "running",
+            "progress",
+            "step",
+        }:
             program = f"{keys['segment']}/{name}"
-            results.append(_attempt(f"{program} has not finished its cleanup", partial(_stop_runs, lab, program), is_long=True))
+            results.append(
+                _attempt(
+                    f"{program} has not finished its cleanup",
+                    partial(_stop_runs, lab, program),
+                    is_long=True,
+                )
+            )
     for name, keys in devices.items():
-        if keys.get("link") != "none" and any(table.keys() & {"safe", "stop"} for table in keys.get("tags", {}).values()):
-            results.append(_attempt(f"others can still write to {name}", partial(_take_control, lab, cli, f"device/{name}")))
+        if keys.get("link") != "none" and any(
+            table.keys() & {"safe", "stop"} for table in keys.get("tags", {}).values()
+        ):
+            results.append(
+                _attempt(
+                    f"others can still write to {name}",
+                    partial(_take_control, lab, cli, f"device/{name}"),
+                )
+            )
     for tag, reading in lab.read_all("**").items():
         table = tags.get(tag, {})
         # Safe values would wait for a long action.
         is_long_action = isinstance(table.get("action"), dict) and "timeout" in table["action"]
         has_ramp = reading.ramp and reading.ramp.state not in ("stopped", "done")
         if "stop" in table or has_ramp or is_long_action:
-            results.append(_attempt(f"{tag} may still be moving", partial(lab.stop, tag, reason=REASON)))
-    results += _write_safe_values(lab, {tag: table for tag, table in tags.items() if "safe" in table})
+            results.append(
+                _attempt(f"{tag} may still be moving", partial(lab.stop, tag, reason=REASON))
+            )
+    results += _write_safe_values(
+        lab, {tag: table for tag, table in tags.items() if "safe" in table}
+    )
     for tag, reading in lab.read_all("**").items():
         is_output = reading.access != "read" and devices[tag.split("/")[1]].get("link") != "none"
         if is_output and not tags[tag].keys() & {"safe", "action"} and reading.setpoint:
-            say(f"{tag} has no safe value; its last setpoint is {reading.setpoint.value} {reading.unit}")
+            say(
+                f"{tag} has no safe value; its last setpoint is {reading.setpoint.value} "
+                f"{reading.unit}"
+            )
     return all(results)
 
 
@@ -60,7 +91,9 @@ def release_control(lab: Lab, cli: Cli) -> None:
 
 
 def _take_control(lab: Lab, cli: Cli, scope: str) -> None:
-    """Keeps actors and scripts from switching an output on again. Safe values and stops need no lock."""
+    """Keeps actors and scripts from switching an output on again. Safe values and stops need no
+    lock.
+    """
     if any(holder.name != LOCK_HOLDER for holder in lab.holders()):
         cli.query("control", "break", scope, "--as", LOCK_HOLDER, "--reason", REASON)
     cli.query("control", "take", scope, "--as", LOCK_HOLDER, "--reason", REASON)
@@ -69,7 +102,10 @@ def _take_control(lab: Lab, cli: Cli, scope: str) -> None:
 def _stop_runs(lab: Lab, program: str) -> None:
     if lab.run_queue(program).waiting:
         lab.pause_queue(program, reason=REASON)
-        say(f"the queue of {program} is paused; after the next start, run `labkeeper runs resume {program}`")
+        say(
+            f"the queue of {program} is paused; after the next start, run `labkeeper runs resume "
+            f"{program}`"
+        )
     if run := lab.run_queue(program).current:
         say(f"stopping the run of {program}; Ctrl-C skips its cleanup")
         ended = lab.wait_run(lab.stop_run(run, reason=REASON), CLEANUP_S, check=False)
@@ -79,11 +115,19 @@ def _stop_runs(lab: Lab, program: str) -> None:
 
 
 def _write_safe_values(lab: Lab, tags: dict[str, dict[str, Any]]) -> list[bool]:
-    """Commits all values before it waits for the first, so that a ramp or a dead instrument does not delay the others."""
+    """Commits all values before it waits for the first, so that a ramp or a dead instrument does
+    not delay the others.
+    """
     failure = "{} may NOT be at its safe value"
     # A repeated call with the same key only waits.
     writes = {
-        tag: partial(lab.run if table.get("action") else lab.set, tag, table["safe"], reason=REASON, key=str(uuid.uuid4()))
+        tag: partial(
+            lab.run if table.get("action") else lab.set,
+            tag,
+            table["safe"],
+            reason=REASON,
+            key=str(uuid.uuid4()),
+        )
         for tag, table in tags.items()
     }
     results = {tag: _attempt(failure.format(tag), write) for tag, write in writes.items()}
@@ -91,7 +135,9 @@ def _write_safe_values(lab: Lab, tags: dict[str, dict[str, Any]]) -> list[bool]:
         if is_long := bool(tags[tag].keys() & {"ramp", "done"}):
             say(f"{tag} is moving to its safe value; Ctrl-C ends the wait")
         # A long setter is written after its first step, and would end with the node.
-        wait = partial(writes[tag], wait="verified", timeout=MOVE_S if "done" in tags[tag] else None)
+        wait = partial(
+            writes[tag], wait="verified", timeout=MOVE_S if "done" in tags[tag] else None
+        )
         results[tag] = _attempt(failure.format(tag), wait, is_long=is_long)
         if results[tag]:
             say(f"{tag} was set to its safe value {tags[tag]['safe']}")

@@ -1,4 +1,6 @@
-"""Detects that a driver has been saved. It polls paths, so it also works with editors that replace the file, and on network drives."""
+"""Detects that a driver has been saved. It polls paths, so it also works with editors that replace
+the file, and on network drives.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +46,9 @@ class Watch:
         self._libraries = stamps(map(Path, sys.path))
 
     def has_changed(self) -> bool:
-        """Returns whether files have changed, and then have stayed the same since the previous call. A save can take several steps."""
+        """Returns whether files have changed, and then have stayed the same since the previous
+        call. A save can take several steps.
+        """
         if (folders := stamps(self._folders)) != self._folders:
             self._folders, self._files = folders, self._list_files()
         before, self._latest = self._latest, stamps([*self._files, *self._libraries])

@@ -1,6 +1,21 @@
-"""Instrument drivers as Python classes. Each runs in its own process. A node polls, restarts and hands over a driver like any device."""
+"""Instrument drivers as Python classes. Each runs in its own process. A node polls, restarts and
+hands over a driver like any device.
+"""
 
 from ._class import Action, Driver, Pushed, Tag, Twin, action, on, tag
 from ._link import DeviceError, Link, SerialLink, WriteRefused
 
-__all__ = ["Action", "DeviceError", "Driver", "Link", "Pushed", "SerialLink", "Tag", "Twin", "WriteRefused", "action", "on", "tag"]
+__all__ = [
+    "Action",
+    "DeviceError",
+    "Driver",
+    "Link",
+    "Pushed",
+    "SerialLink",
+    "Tag",
+    "Twin",
+    "WriteRefused",
+    "action",
+    "on",
+    "tag",
+]

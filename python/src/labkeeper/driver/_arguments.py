@@ -1,4 +1,6 @@
-"""Checks the JSON arguments of an action against the annotations of its method, and converts them. It does no I/O."""
+"""Checks the JSON arguments of an action against the annotations of its method, and converts them.
+It does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -15,27 +17,44 @@ Converter = Callable[[Any], Any]
 
 
 class Parameters:
-    """The parameters of a method or a dataclass. An annotation that JSON cannot satisfy raises `TypeError`."""
+    """The parameters of a method or a dataclass. An annotation that JSON cannot satisfy raises
+    `TypeError`.
+    """
 
     def __init__(self, function: Callable[..., object]) -> None:
-        parameters = list(inspect.signature(function).parameters.values())[0 if isinstance(function, type) else 1 :]
+        parameters = list(inspect.signature(function).parameters.values())[
+            0 if isinstance(function, type) else 1 :
+        ]
         hints = typing.get_type_hints(function) if parameters else {}
         self._signature = inspect.Signature(parameters)
         self._converters: dict[str, tuple[Converter, str]] = {}
         for parameter in parameters:
             name = parameter.name
             if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
-                raise TypeError(f"{function.__qualname__}: give each parameter a name, instead of *{name}")
+                raise TypeError(
+                    f"{function.__qualname__}: give each parameter a name, instead of *{name}"
+                )
             if name not in hints or (convert := _converter(hints[name])) is None:
-                allowed = "bool, int, float, str, an enum, a Literal, a dataclass, a list, tuple, dict or union of these, or Any"
+                allowed = (
+                    "bool, int, float, str, an enum, a Literal, a dataclass, a list, tuple, dict "
+                    "or union of these, or Any"
+                )
                 raise TypeError(f"{function.__qualname__}: annotate {name} as {allowed}")
-            self._converters[name] = convert, hints[name].__name__ if isinstance(hints[name], type) else str(hints[name])
+            self._converters[name] = (
+                convert,
+                hints[name].__name__ if isinstance(hints[name], type) else str(hints[name]),
+            )
         self.names = tuple(self._converters)
 
     def bind(self, arguments: Mapping[str, Any]) -> inspect.BoundArguments:
-        """Returns the converted arguments. Raises `ValueError` with a message for the caller if they do not fit."""
+        """Returns the converted arguments. Raises `ValueError` with a message for the caller if
+        they do not fit.
+        """
         if unknown := [name for name in arguments if name not in self.names]:
-            raise ValueError(f"there is no parameter {unknown[0]}; the parameters are: {', '.join(self.names) or 'none'}")
+            raise ValueError(
+                f"there is no parameter {unknown[0]}; the parameters are: "
+                f"{', '.join(self.names) or 'none'}"
+            )
         bound = self._signature.bind_partial()
         for name, (convert, description) in self._converters.items():
             if name in arguments:
@@ -43,7 +62,9 @@ class Parameters:
                     bound.arguments[name] = convert(arguments[name])
                 except (ValueError, OverflowError) as error:
                     detail = f" ({error})" if str(error) else ""
-                    raise ValueError(f"{name} must be {description}, not {reprlib.repr(arguments[name])}{detail}") from None
+                    raise ValueError(
+                        f"{name} must be {description}, not {reprlib.repr(arguments[name])}{detail}"
+                    ) from None
             elif self._signature.parameters[name].default is inspect.Parameter.empty:
                 raise ValueError(f"the argument {name} is missing")
         bound.apply_defaults()
@@ -51,7 +72,9 @@ class Parameters:
 
 
 def _require(value: Any, *kinds: type) -> Any:
-    """Returns the value if it has exactly one of the types. A bool therefore does not count as a number."""
+    """Returns the value if it has exactly one of the types. A bool therefore does not count as a
+    number.
+    """
     if type(value) not in kinds:
         raise ValueError
     return value
@@ -82,11 +105,15 @@ def _first_that_fits(converters: Sequence[Converter]) -> Converter:
 
 
 def _to_int(value: Any) -> int:
-    return int(value) if isinstance(value, float) and value.is_integer() else int(_require(value, int))
+    return (
+        int(value) if isinstance(value, float) and value.is_integer() else int(_require(value, int))
+    )
 
 
 def _converter(hint: Any) -> Converter | None:
-    """Returns the function that converts a JSON value to this type, or `None` for an unsupported type."""
+    """Returns the function that converts a JSON value to this type, or `None` for an unsupported
+    type.
+    """
     origin, inner = typing.get_origin(hint) or hint, typing.get_args(hint)
     if hint in (Any, object):
         return lambda value: value
@@ -110,9 +137,13 @@ def _converter(hint: Any) -> Converter | None:
     if origin in (typing.Union, types.UnionType):
         return _first_that_fits(parts)
     if origin is tuple and inner and ... not in inner:
-        return lambda value: tuple(part(item) for part, item in zip(parts, _require(value, list), strict=True))
+        return lambda value: tuple(
+            part(item) for part, item in zip(parts, _require(value, list), strict=True)
+        )
     if origin in (list, tuple, Sequence):
-        return lambda value: (tuple if origin is tuple else list)(map(parts[0], _require(value, list)))
+        return lambda value: (tuple if origin is tuple else list)(
+            map(parts[0], _require(value, list))
+        )
     if origin in (dict, Mapping) and inner[:1] in ((), (str,)):
         return lambda value: {key: parts[-1](item) for key, item in _require(value, dict).items()}
     return None

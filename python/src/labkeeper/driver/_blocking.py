@@ -1,7 +1,9 @@
-"""Turns a setter that waits with `time.sleep` into steps, so that a library's blocking setter can be a long setter.
+"""Turns a setter that waits with `time.sleep` into steps, so that a library's blocking setter can
+be a long setter.
 
-The setter runs in a thread, but only while the main thread waits for it. Methods therefore still run one at a time. A step ends only where
-no response is outstanding, because a getter would receive that response:
+The setter runs in a thread, but only while the main thread waits for it. Methods therefore still
+run one at a time. A step ends only where no response is outstanding, because a getter would receive
+that response:
 
 | The setter | The step ends |
 |---|---|
@@ -33,11 +35,15 @@ class Pause:
 
 
 class _Stopped(BaseException):
-    """Like `GeneratorExit`, it passes a library's `except Exception`, and runs its `finally` blocks."""
+    """Like `GeneratorExit`, it passes a library's `except Exception`, and runs its `finally`
+    blocks.
+    """
 
 
 def replace_sleep() -> None:
-    """Call this before the driver is imported, because a module may keep its own reference to `time.sleep`."""
+    """Call this before the driver is imported, because a module may keep its own reference to
+    `time.sleep`.
+    """
 
     def sleep(seconds: float, /) -> None:
         if isinstance(thread := current_thread(), _SetterThread):
@@ -55,7 +61,8 @@ class _SetterThread(MethodThread):
         self.step_ends: queue.SimpleQueue[Pause | BaseException | None] = queue.SimpleQueue()
         self.may_continue: queue.SimpleQueue[bool] = queue.SimpleQueue()
         self._is_stopped = self._is_stop_pending = self._is_query = False
-        # The link's count of receipts at the last send of this step, and the time that the setter has slept since.
+        # The link's count of receipts at the last send of this step, and the time that the setter
+        # has slept since.
         self._receipts_at_send: int | None = None
         self._slept = 0.0
 
@@ -81,12 +88,18 @@ class _SetterThread(MethodThread):
         self._raise_if_stopped()
         if self._slept and self._can_pause(after_command=True):
             self._pause(0)
-        self._is_query, self._receipts_at_send, self._slept = b"?" in data, self._link._receipts, 0.0
+        self._is_query, self._receipts_at_send, self._slept = (
+            b"?" in data,
+            self._link._receipts,
+            0.0,
+        )
 
     def _can_pause(self, *, after_command: bool) -> bool:
         if self._is_stopped or self._link._input_buffer.strip():
             return False
-        return self._receipts_at_send != self._link._receipts or (after_command and not self._is_query)
+        return self._receipts_at_send != self._link._receipts or (
+            after_command and not self._is_query
+        )
 
     def _pause(self, seconds: float) -> None:
         self.step_ends.put(Pause(seconds))
@@ -102,8 +115,12 @@ class _SetterThread(MethodThread):
             raise _Stopped
 
 
-def steps_of(setter: Callable[[], object], link: Link, timeout: float) -> Generator[Pause, None, None]:
-    """Runs the setter from one pause to the next. Closing the generator ends it there. The caller must defer interruptions."""
+def steps_of(
+    setter: Callable[[], object], link: Link, timeout: float
+) -> Generator[Pause, None, None]:
+    """Runs the setter from one pause to the next. Closing the generator ends it there. The caller
+    must defer interruptions.
+    """
     thread = _SetterThread(setter, link, timeout)
     thread.start()
     try:

@@ -1,4 +1,6 @@
-"""A directory with a driver's code: its name, its files, their digest, and the driver classes in them."""
+"""A directory with a driver's code: its name, its files, their digest, and the driver classes in
+them.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +19,16 @@ from ._class import Driver, members
 from ._port import ConfigError
 
 LOCK = "requirements.txt"
-_NOT_DATA = re.compile(r"(?i)\.|__pycache__|test_|readme|licen[cs]e|(conftest\.py|tests|site\.toml|uv\.lock|.*\.egg-info)$")
+_NOT_DATA = re.compile(
+    r"(?i)\.|__pycache__|test_|readme|licen[cs]e|(conftest\.py|tests|site\.toml|uv\.lock|"
+    r".*\.egg-info)$"
+)
 
 
 def is_program(cls: type[Driver]) -> bool:
-    """Returns whether the class is a program. It avoids importing the client, which a driver does not need."""
+    """Returns whether the class is a program. It avoids importing the client, which a driver does
+    not need.
+    """
     return any(base.__module__ == "labkeeper.program" for base in cls.__mro__)
 
 
@@ -29,7 +36,9 @@ def check_settings(cls: type[Driver], settings: Mapping[str, object]) -> None:
     try:
         inspect.signature(cls).bind(**settings)
     except TypeError as error:
-        raise ConfigError(f"{cls.__name__}: {error}; correct the device's settings with --set NAME=VALUE") from None
+        raise ConfigError(
+            f"{cls.__name__}: {error}; correct the device's settings with --set NAME=VALUE"
+        ) from None
 
 
 def copy_file(source: Path, target: Path) -> None:
@@ -42,7 +51,9 @@ def copy_file(source: Path, target: Path) -> None:
 def texts(file: Path, table: Any, key: str) -> list[str]:
     for part in key.split("."):
         table = table.get(part, {}) if isinstance(table, dict) else None
-    if table != {} and not (isinstance(table, list) and all(isinstance(item, str) for item in table)):
+    if table != {} and not (
+        isinstance(table, list) and all(isinstance(item, str) for item in table)
+    ):
         raise ConfigError(f'{file}: {key} is not a list of strings; write it like ["a", "b"]')
     return list(table)
 
@@ -57,47 +68,93 @@ class Code:
             self.title = f"{project['name']} {project['version']}"
             self.module = re.sub(r"\W", "_", project["name"])
         except OSError as error:
-            raise ConfigError(f"{file}: {error.strerror}; pass a directory that `labkeeper driver new` created") from None
+            raise ConfigError(
+                f"{file}: {error.strerror}; pass a directory that `labkeeper driver new` created"
+            ) from None
         except (ValueError, KeyError, TypeError) as error:
-            raise ConfigError(f"{file}: {error}; it needs [project] with name and version") from None
+            raise ConfigError(
+                f"{file}: {error}; it needs [project] with name and version"
+            ) from None
         self.dependencies = texts(file, project, "dependencies")
         self._data = texts(file, settings, "tool.labkeeper.data")
-        if not (folder / f"{self.module}.py").is_file() and not (folder / self.module / "__init__.py").is_file():
-            raise ConfigError(f"{folder} has neither {self.module}.py nor {self.module}/__init__.py; name the module after the project")
+        if (
+            not (folder / f"{self.module}.py").is_file()
+            and not (folder / self.module / "__init__.py").is_file()
+        ):
+            raise ConfigError(
+                f"{folder} has neither {self.module}.py nor {self.module}/__init__.py; name the "
+                "module after the project"
+            )
 
     def files(self) -> list[str]:
-        """Returns pyproject.toml, the lock file, the top-level modules except tests, all files of the package, and the data files."""
-        modules = [file for file in self.folder.glob("*.py") if not file.name.startswith(("test_", "conftest."))]
-        found = [self.folder / "pyproject.toml", self.folder / LOCK, *modules, *(self.folder / self.module).rglob("*")]
+        """Returns pyproject.toml, the lock file, the top-level modules except tests, all files of
+        the package, and the data files.
+        """
+        modules = [
+            file
+            for file in self.folder.glob("*.py")
+            if not file.name.startswith(("test_", "conftest."))
+        ]
+        found = [
+            self.folder / "pyproject.toml",
+            self.folder / LOCK,
+            *modules,
+            *(self.folder / self.module).rglob("*"),
+        ]
         return sorted(self._visible(found).union(*map(self._data_files, self._data)))
 
     def _visible(self, files: Iterable[Path]) -> set[str]:
-        """Returns the relative paths of the files that are neither hidden nor reached through `..`."""
+        """Returns the relative paths of the files that are neither hidden nor reached through
+        `..`.
+        """
         relative = [file.relative_to(self.folder) for file in files if file.is_file()]
-        return {file.as_posix() for file in relative if not any(part.startswith((".", "__pycache__")) for part in file.parts)}
+        return {
+            file.as_posix()
+            for file in relative
+            if not any(part.startswith((".", "__pycache__")) for part in file.parts)
+        }
 
     def _data_files(self, pattern: str) -> set[str]:
         try:
-            matches = list(self.folder.glob(pattern)) if Path(pattern).parts and ".." not in Path(pattern).parts else []
+            matches = (
+                list(self.folder.glob(pattern))
+                if Path(pattern).parts and ".." not in Path(pattern).parts
+                else []
+            )
         except (ValueError, NotImplementedError):  # The pattern is invalid or absolute.
             matches = []
         if names := self._visible(file for match in matches for file in (match, *match.rglob("*"))):
             return names
-        raise ConfigError(f"tool.labkeeper.data: {pattern!r} matches no file in {self.folder}; name a file inside it that is not hidden")
+        raise ConfigError(
+            f"tool.labkeeper.data: {pattern!r} matches no file in {self.folder}; name a file "
+            "inside it that is not hidden"
+        )
 
     def left_out(self) -> list[str]:
-        """Returns the files and directories beside the module that are not installed, except the usual parts of a project."""
+        """Returns the files and directories beside the module that are not installed, except the
+        usual parts of a project.
+        """
         installed = {name.partition("/")[0] for name in self.files()}
-        others = [file for file in self.folder.iterdir() if file.name not in installed and not os.path.isfile(file / "pyvenv.cfg")]
+        others = [
+            file
+            for file in self.folder.iterdir()
+            if file.name not in installed and not os.path.isfile(file / "pyvenv.cfg")
+        ]
         return sorted(file.name for file in others if not _NOT_DATA.match(file.name))
 
     def mentions(self, name: str) -> bool:
         """Returns whether a string in the code is this file name, or a path that contains it."""
         pattern = re.compile(b"[\"'/]" + re.escape(os.fsencode(name)) + b"[\"'/]")
-        return any(pattern.search((self.folder / file).read_bytes()) for file in self.files() if file.endswith(".py"))
+        return any(
+            pattern.search((self.folder / file).read_bytes())
+            for file in self.files()
+            if file.endswith(".py")
+        )
 
     def digest(self) -> str:
-        """Returns a digest that is the same on every host, even if git has converted text files to Windows line endings."""
+        """Returns a digest that is the same on every host, even if git has converted text files to
+        Windows line endings.
+        """
         import hashlib
 
         hasher = hashlib.sha256()
@@ -119,11 +176,16 @@ class Code:
         return {
             key: value
             for key, value in vars(importlib.import_module(self.module)).items()
-            if isinstance(value, type) and issubclass(value, Driver) and members(value) and not value.__module__.startswith("labkeeper.")
+            if isinstance(value, type)
+            and issubclass(value, Driver)
+            and members(value)
+            and not value.__module__.startswith("labkeeper.")
         }
 
     def load(self, name: str | None) -> type[Driver]:
-        """Returns the driver class with this name. Without a name, the module must define exactly one, or else import exactly one."""
+        """Returns the driver class with this name. Without a name, the module must define exactly
+        one, or else import exactly one.
+        """
         found = self.classes()
         defined = [cls for cls in found.values() if cls.__module__ == self.module]
         if name is None and len(defined) == 1:
@@ -131,7 +193,13 @@ class Code:
         if name is None and len(found) == 1:
             return next(iter(found.values()))
         if name not in found:
-            problem = f"has no class {name}" if name else "does not have exactly one class with tags"
-            remedy = f"with --class, choose one of: {', '.join(found)}" if found else "derive a class from Driver, and give it a @tag"
+            problem = (
+                f"has no class {name}" if name else "does not have exactly one class with tags"
+            )
+            remedy = (
+                f"with --class, choose one of: {', '.join(found)}"
+                if found
+                else "derive a class from Driver, and give it a @tag"
+            )
             raise ConfigError(f"{self.title} {problem}; {remedy}")
         return found[name]

@@ -1,7 +1,8 @@
 """`driver deploy`: installs a driver on every node, and then applies its device to the site.
 
-The site is changed last, so a failure leaves it as it was, and the command can be repeated. Requests to the site go through the
-`labkeeper` program if there is one, because it also works with older nodes and with admin.sock. Otherwise they go through `_site_api`.
+The site is changed last, so a failure leaves it as it was, and the command can be repeated.
+Requests to the site go through the `labkeeper` program if there is one, because it also works with
+older nodes and with admin.sock. Otherwise they go through `_site_api`.
 """
 
 from __future__ import annotations
@@ -29,13 +30,21 @@ from ._port import ConfigError
 REPORT_S = 20.0
 # The interval of the reminder of which nodes are still installing.
 PROGRESS_S = 10.0
-# The longest wait for the first value of a program. It covers the start of Python and the default time of `open()` on a busy host.
+# The longest wait for the first value of a program. It covers the start of Python and the default
+# time of `open()` on a busy host.
 START_S = 60.0
 # An error counts after this time. Until then, it may be that of the previous code.
 FAILURE_S = 5.0
 # The qualities of all tags while their process cannot start, and also before its first value.
 _FAILED = ("bad:configuration", "bad:comm_failure", "bad:quarantined")
-_NOT_STARTED = (*_FAILED, "bad:not_yet_read", "bad:not_owned", "bad:owner_unreachable", "bad:timeout", "uncertain:stale")
+_NOT_STARTED = (
+    *_FAILED,
+    "bad:not_yet_read",
+    "bad:not_owned",
+    "bad:owner_unreachable",
+    "bad:timeout",
+    "uncertain:stale",
+)
 
 
 class DeployFailed(Exception):
@@ -44,7 +53,13 @@ class DeployFailed(Exception):
 
 def decode_site_file(raw: bytes) -> tuple[str, str]:
     """Returns the text of a site file, and its encoding."""
-    encoding = "utf-8-sig" if raw.startswith(codecs.BOM_UTF8) else "utf-16" if raw[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8"
+    encoding = (
+        "utf-8-sig"
+        if raw.startswith(codecs.BOM_UTF8)
+        else "utf-16"
+        if raw[:2] in (b"\xff\xfe", b"\xfe\xff")
+        else "utf-8"
+    )
     return raw.decode(encoding), encoding
 
 
@@ -65,7 +80,9 @@ class Site(ABC):
 
     @abstractmethod
     def qualities(self, device: str) -> dict[str, tuple[str, str]]:
-        """Returns the quality of each tag of SEGMENT/DEVICE by its name, with the cause if it is not good."""
+        """Returns the quality of each tag of SEGMENT/DEVICE by its name, with the cause if it is
+        not good.
+        """
 
     @abstractmethod
     def check(self, file: Path) -> None:
@@ -75,14 +92,21 @@ class Site(ABC):
     def undoes_browser_edits(self, file: Path) -> bool: ...
 
     @abstractmethod
-    def apply(self, file: Path, reason: str, base_version: str | None, *, yes: bool, overwrite: bool) -> None:
+    def apply(
+        self, file: Path, reason: str, base_version: str | None, *, yes: bool, overwrite: bool
+    ) -> None:
         """Does the same as `site apply` with these options."""
 
     def save_site(self, file: Path, new_name: str = "lab") -> str:
-        """Writes the active configuration to a file, and returns its version. A site without one gets an empty one with this name."""
+        """Writes the active configuration to a file, and returns its version. A site without one
+        gets an empty one with this name.
+        """
         text = self.show()
         version = re.match(r"# version (\d+)", text)
-        file.write_text(text if version else f"[site]\nname = {json.dumps(new_name, ensure_ascii=False)}\n", "utf-8")
+        file.write_text(
+            text if version else f"[site]\nname = {json.dumps(new_name, ensure_ascii=False)}\n",
+            "utf-8",
+        )
         return version[1] if version else "0"
 
 
@@ -94,20 +118,29 @@ class Cli(Site):
 
     def run(self, *arguments: str | Path, capture: bool = False) -> str:
         try:
-            result = subprocess.run([*self._words, *arguments], capture_output=capture, encoding="utf-8", check=False)
+            result = subprocess.run(
+                [*self._words, *arguments], capture_output=capture, encoding="utf-8", check=False
+            )
         except OSError as error:
-            raise ConfigError(f"{self._words[0]}: {error.strerror}; run this as `labkeeper driver deploy`") from None
+            raise ConfigError(
+                f"{self._words[0]}: {error.strerror}; run this as `labkeeper driver deploy`"
+            ) from None
         if result.returncode:
             reason = f":\n{result.stdout}{result.stderr}".rstrip() if capture else "; see above"
             raise DeployFailed(f"`labkeeper {arguments[0]} {arguments[1]}` has failed{reason}")
         return result.stdout
 
     def query(self, *arguments: str | Path) -> str:
-        """Returns the output, and shows it only after a failure. That hides the warning that the nodes lack the code."""
+        """Returns the output, and shows it only after a failure. That hides the warning that the
+        nodes lack the code.
+        """
         return self.run(*arguments, capture=True)
 
     def nodes(self) -> dict[str, Any]:
-        return {node["name"]: node for node in json.loads(self.query("cluster", "status", "--why", "--json"))["nodes"]}
+        return {
+            node["name"]: node
+            for node in json.loads(self.query("cluster", "status", "--why", "--json"))["nodes"]
+        }
 
     def show(self) -> str:
         return self.query("site", "show")
@@ -118,7 +151,10 @@ class Cli(Site):
 
     def qualities(self, device: str) -> dict[str, tuple[str, str]]:
         readings = json.loads(self.query("get", f"{device}/*", "--linearizable", "--json"))
-        return {reading["tag"].rpartition("/")[2]: (reading["quality"], reading.get("why", "")) for reading in readings}
+        return {
+            reading["tag"].rpartition("/")[2]: (reading["quality"], reading.get("why", ""))
+            for reading in readings
+        }
 
     def check(self, file: Path) -> None:
         self.query("site", "plan", file)
@@ -126,12 +162,20 @@ class Cli(Site):
     def undoes_browser_edits(self, file: Path) -> bool:
         return bool(json.loads(self.query("site", "plan", file, "--json")).get("undone_edits"))
 
-    def apply(self, file: Path, reason: str, base_version: str | None, *, yes: bool, overwrite: bool) -> None:
-        flags = ["--yes"] * yes + ["--overwrite"] * overwrite + [f"--base-version={base_version}"] * (base_version is not None)
+    def apply(
+        self, file: Path, reason: str, base_version: str | None, *, yes: bool, overwrite: bool
+    ) -> None:
+        flags = (
+            ["--yes"] * yes
+            + ["--overwrite"] * overwrite
+            + [f"--base-version={base_version}"] * (base_version is not None)
+        )
         self.run("site", "apply", file, *flags, f"--reason={reason}")
 
 
-def destinations(nodes: dict[str, Any], ssh: dict[str, str], skip: list[str]) -> dict[str, str | None]:
+def destinations(
+    nodes: dict[str, Any], ssh: dict[str, str], skip: list[str]
+) -> dict[str, str | None]:
     """Returns the SSH destination of each node, or None for a node on this host."""
     for name in (*ssh, *skip):
         if name not in nodes:
@@ -141,13 +185,21 @@ def destinations(nodes: dict[str, Any], ssh: dict[str, str], skip: list[str]) ->
         if name in skip:
             continue
         if "drivers" not in node:
-            raise ConfigError("the responding node is too old to list its drivers; upgrade it, or use `driver install` and `driver tags`")
+            raise ConfigError(
+                "the responding node is too old to list its drivers; upgrade it, or use `driver "
+                "install` and `driver tags`"
+            )
         if node["role"] == "unreachable":
-            raise DeployFailed(f"{name} is unreachable, so it cannot confirm the driver; start it, or pass --skip {name}")
+            raise DeployFailed(
+                f"{name} is unreachable, so it cannot confirm the driver; start it, or pass --skip "
+                f"{name}"
+            )
         host = node["grpc"].rpartition(":")[0].strip("[]")
         found[name] = ssh.get(name) or (None if _remote.is_this_host(host) else host)
     if not found:
-        raise ConfigError("there is no node to install on; check --skip and `labkeeper cluster status`")
+        raise ConfigError(
+            "there is no node to install on; check --skip and `labkeeper cluster status`"
+        )
     return found
 
 
@@ -156,30 +208,46 @@ def has_run_in_progress(site: Site, device: str, keys: dict[str, Any]) -> bool:
     if "progress" not in keys.get("tags", {}):
         return False
     program = f"{keys['segment']}/{device}"
-    # The next run of a queue begins before its checkpoint is stored. A process that is down begins nothing.
-    if site.setpoint(f"{program}/running") is True and site.qualities(program)["running"][0] == "good":
+    # The next run of a queue begins before its checkpoint is stored. A process that is down begins
+    # nothing.
+    if (
+        site.setpoint(f"{program}/running") is True
+        and site.qualities(program)["running"][0] == "good"
+    ):
         return True
-    # Unlike the tag `state`, the stored checkpoint is also available while the program's process is down.
+    # Unlike the tag `state`, the stored checkpoint is also available while the program's process is
+    # down.
     return str(site.setpoint(f"{program}/progress")).startswith("running ")
 
 
 def check_no_run_fails(site: Site, device: str, cls: type, digest: str) -> None:
-    """Refuses to replace the code of a program whose run is in progress, unless the new class resumes that run."""
+    """Refuses to replace the code of a program whose run is in progress, unless the new class
+    resumes that run.
+    """
     if getattr(cls, "resume_after_code_change", True):  # Only programs have this attribute.
         return
     active = tomllib.loads(site.show()).get("devices", {}).get(device, {})
-    is_same_code = (active.get("digest"), active.get("class", cls.__name__)) == (digest, cls.__name__)
+    is_same_code = (active.get("digest"), active.get("class", cls.__name__)) == (
+        digest,
+        cls.__name__,
+    )
     if not is_same_code and has_run_in_progress(site, device, active):
         program = f"{active['segment']}/{device}"
         raise DeployFailed(
-            f"the site was not changed: the program {program} is running, and new code would fail its run. Wait until the run ends, "
-            f"stop it with `labkeeper set {program}/running false`, or pass --fail-run"
+            f"the site was not changed: the program {program} is running, and new code would fail "
+            f"its run. Wait until the run ends, stop it with `labkeeper set {program}/running "
+            "false`, or pass --fail-run"
         )
 
 
-def install_everywhere(code: Code, targets: dict[str, str | None], options: _remote.Options, wheels: Path | None) -> None:
+def install_everywhere(
+    code: Code, targets: dict[str, str | None], options: _remote.Options, wheels: Path | None
+) -> None:
     """Installs on all hosts at the same time, once on each."""
-    hosts = {", ".join(name for name in targets if targets[name] == host): host for host in dict.fromkeys(targets.values())}
+    hosts = {
+        ", ".join(name for name in targets if targets[name] == host): host
+        for host in dict.fromkeys(targets.values())
+    }
     commands = {names: _remote.command(host, options) for names, host in hosts.items()}
     printing = threading.Lock()
 
@@ -193,38 +261,69 @@ def install_everywhere(code: Code, targets: dict[str, str | None], options: _rem
     with tempfile.TemporaryDirectory() as scratch, ThreadPoolExecutor(len(hosts) or 1) as pool:
         _remote.write_archive(archive := Path(scratch, "driver.tar.gz"), code, wheels)
         for names, host in hosts.items():
-            printer(names)(f"installing {code.title} " + (f"through ssh {host}" if host else "on this host"))
-        running = {names: pool.submit(_remote.run, words, archive, printer(names)) for names, words in commands.items()}
+            printer(names)(
+                f"installing {code.title} " + (f"through ssh {host}" if host else "on this host")
+            )
+        running = {
+            names: pool.submit(_remote.run, words, archive, printer(names))
+            for names, words in commands.items()
+        }
         while wait(running.values(), PROGRESS_S).not_done:
-            printer(", ".join(names for names, future in running.items() if not future.done()))("still installing")
-    if failures := [f"{names}: {reason}" for names, future in running.items() if (reason := future.result())]:
-        raise DeployFailed("\n  ".join(["the site was not changed; correct this and repeat the command, or pass --skip NODE", *failures]))
+            printer(", ".join(names for names, future in running.items() if not future.done()))(
+                "still installing"
+            )
+    if failures := [
+        f"{names}: {reason}" for names, future in running.items() if (reason := future.result())
+    ]:
+        raise DeployFailed(
+            "\n  ".join(
+                [
+                    (
+                        "the site was not changed; correct this and repeat the command, or pass "
+                        "--skip NODE"
+                    ),
+                    *failures,
+                ]
+            )
+        )
 
 
 def await_reports(site: Site, names: list[str], digest: str) -> None:
-    """Waits until each node has reported the code to the site. That proves that it is in the directory that the node uses."""
+    """Waits until each node has reported the code to the site. That proves that it is in the
+    directory that the node uses.
+    """
     deadline = time.monotonic() + REPORT_S
     while True:
         nodes = site.nodes()
-        if not (missing := [name for name in names if digest not in nodes.get(name, {}).get("drivers", ())]):
+        if not (
+            missing := [
+                name for name in names if digest not in nodes.get(name, {}).get("drivers", ())
+            ]
+        ):
             return
         if time.monotonic() > deadline:
             raise DeployFailed(
-                f"the site was not changed: {', '.join(missing)} did not find the installed code within {REPORT_S:g} s; "
-                "pass the node's [drivers] dir with --into"
+                f"the site was not changed: {', '.join(missing)} did not find the installed code "
+                f"within {REPORT_S:g} s; pass the node's [drivers] dir with --into"
             )
         time.sleep(0.3)
 
 
 def await_start(site: Site, device: str, digest: str) -> None:
-    """Waits until a program or an actor has started. It has no instrument that could be off, so a failure is a mistake."""
+    """Waits until a program or an actor has started. It has no instrument that could be off, so a
+    failure is a mistake.
+    """
     keys = tomllib.loads(site.show()).get("devices", {}).get(device, {})
     if keys.get("digest") != digest:  # The user has not confirmed the change.
         return
     path, began = f"{keys['segment']}/{device}", time.monotonic()
     while True:
         time.sleep(1)
-        readable = [(quality, why) for quality, why in site.qualities(path).values() if quality != "bad:write_only"]
+        readable = [
+            (quality, why)
+            for quality, why in site.qualities(path).values()
+            if quality != "bad:write_only"
+        ]
         if not readable:
             return
         if any(quality not in _NOT_STARTED for quality, _ in readable):

@@ -1,4 +1,6 @@
-"""Translates the exceptions of instrument libraries into those of a link, so that they do not count as bugs of the driver."""
+"""Translates the exceptions of instrument libraries into those of a link, so that they do not count
+as bugs of the driver.
+"""
 
 import contextlib
 import dis
@@ -9,12 +11,16 @@ from ._link import DeviceError, Link
 
 
 def is_visa_error(error: BaseException) -> bool:
-    """Returns whether this is an I/O error of PyVISA. It does not import PyVISA, which a driver need not have."""
+    """Returns whether this is an I/O error of PyVISA. It does not import PyVISA, which a driver
+    need not have.
+    """
     classes = {f"{base.__module__}.{base.__name__}" for base in type(error).__mro__}
     if classes & {"pyvisa.errors.VisaIOError", "pyvisa_py.protocols.rpc.RPCError"}:
         return True
     # pyvisa-py reports a failed connection with a plain `Exception`.
-    modules = [frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__)]
+    modules = [
+        frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__)
+    ]
     return type(error) is Exception and bool(modules) and modules[-1].startswith("pyvisa_py.")
 
 
@@ -26,26 +32,35 @@ def is_visa_timeout(error: BaseException) -> bool:
 def link_failure_as_cause(link: Link) -> Iterator[None]:
     """Reports an exception that follows an error of the link as that error.
 
-    QCoDeS ignores a timeout of `*IDN?`, and its constructors then fail with an unrelated exception. That is not a bug of the driver.
+    QCoDeS ignores a timeout of `*IDN?`, and its constructors then fail with an unrelated exception.
+    That is not a bug of the driver.
     """
     link._failure = None
     try:
         yield
     except Exception as error:
-        if link._failure is None or isinstance(error, OSError | DeviceError) or is_visa_timeout(error):
+        if (
+            link._failure is None
+            or isinstance(error, OSError | DeviceError)
+            or is_visa_timeout(error)
+        ):
             raise
         raise link._failure from error
 
 
 @contextlib.contextmanager
 def refused_values(link: Link, *, is_action: bool = False) -> Iterator[None]:
-    """Handles the `ValueError` of a setter or an action, with which PyMeasure and QCoDeS refuse a value.
+    """Handles the `ValueError` of a setter or an action, with which PyMeasure and QCoDeS refuse a
+    value.
 
-    If the link has sent nothing, the command fails with the error's text. After a send, it remains a bug.
+    If the link has sent nothing, the command fails with the error's text. After a send, it remains
+    a bug.
 
-    If the driver uses no link, its sends are invisible. In a setter, which is safe to repeat, a `raise` statement then counts as a refusal.
-    An error from a built-in function, such as `float` with a garbled response, may have followed a send, so it is reported like a broken
-    connection. So is every `ValueError` of an action, because a caller who is told that an action failed may run it again.
+    If the driver uses no link, its sends are invisible. In a setter, which is safe to repeat, a
+    `raise` statement then counts as a refusal. An error from a built-in function, such as `float`
+    with a garbled response, may have followed a send, so it is reported like a broken connection.
+    So is every `ValueError` of an action, because a caller who is told that an action failed may
+    run it again.
     """
     sends = link._sends
     try:
@@ -54,7 +69,11 @@ def refused_values(link: Link, *, is_action: bool = False) -> Iterator[None]:
         if link._sends != sends:
             raise
         # QCoDeS appends its context to the exception's arguments.
-        text = "; ".join(error.args) if all(isinstance(part, str) for part in error.args) else str(error)
+        text = (
+            "; ".join(error.args)
+            if all(isinstance(part, str) for part in error.args)
+            else str(error)
+        )
         is_refusal = type(link) is not Link or (not is_action and _is_from_raise_statement(error))
         raise (DeviceError if is_refusal else OSError)(text or type(error).__name__) from error
 
@@ -63,4 +82,7 @@ def _is_from_raise_statement(error: BaseException) -> bool:
     entry = error.__traceback__
     while entry and entry.tb_next:
         entry = entry.tb_next
-    return entry is not None and dis.opname[entry.tb_frame.f_code.co_code[entry.tb_lasti]] == "RAISE_VARARGS"
+    return (
+        entry is not None
+        and dis.opname[entry.tb_frame.f_code.co_code[entry.tb_lasti]] == "RAISE_VARARGS"
+    )

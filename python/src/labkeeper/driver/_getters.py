@@ -1,7 +1,8 @@
-"""Confines the exception of a getter to its tag, and notices when the instrument's responses may be shifted.
+"""Confines the exception of a getter to its tag, and notices when the instrument's responses may be
+shifted.
 
-A getter that starts to fail may have left its response unread. One that recovers may have received an old response. The node
-resynchronizes the link after both.
+A getter that starts to fail may have left its response unread. One that recovers may have received
+an old response. The node resynchronizes the link after both.
 """
 
 from __future__ import annotations
@@ -21,8 +22,8 @@ from ._port import ConfigError
 
 # These describe a response, not the connection, even if the class lists them in `expected`.
 PARSE_ERRORS = (ValueError, LookupError, IndexError, KeyError, TypeError, ArithmeticError)
-# Any other exception may be a library's report of a lost connection. While it lasts, the link is resynchronized this often, which opens
-# the library again. It is three times the longest `open()`.
+# Any other exception may be a library's report of a lost connection. While it lasts, the link is
+# resynchronized this often, which opens the library again. It is three times the longest `open()`.
 RECOVER_EVERY_S = 30.0
 # The functions with which sockets, pyserial and PyVISA receive.
 _READS = {"recv", "recv_into", "recvfrom", "read", "readline", "read_raw", "read_bytes"}
@@ -30,7 +31,9 @@ _READS = {"recv", "recv_into", "recvfrom", "read", "readline", "read_raw", "read
 
 @contextlib.contextmanager
 def noting_reads(seen: set[str]) -> Iterator[None]:
-    """Collects the read functions that are called. Without a link, only they tell a response from a stored value."""
+    """Collects the read functions that are called. Without a link, only they tell a response from a
+    stored value.
+    """
 
     def note(frame: FrameType, event: str, function: object) -> None:
         name = getattr(function, "__name__", "") if event == "c_call" else frame.f_code.co_name
@@ -52,7 +55,9 @@ class Getters:
 
     @contextlib.contextmanager
     def calling(self, name: str, *, may_reopen: bool) -> Iterator[None]:
-        """Surrounds one call of a getter. Raises `DeviceError` in place of an exception that does not concern the connection."""
+        """Surrounds one call of a getter. Raises `DeviceError` in place of an exception that does
+        not concern the connection.
+        """
         link = self._driver.link if isinstance(self._driver.link, Link) else Link()
         timeouts = link._timeouts
         try:
@@ -60,23 +65,38 @@ class Getters:
                 yield
         except DeviceError as error:
             cause = error.__context__ or error
-            self._record(name, is_troubled=link._timeouts != timeouts or isinstance(cause, TimeoutError) or is_visa_timeout(cause))
+            self._record(
+                name,
+                is_troubled=link._timeouts != timeouts
+                or isinstance(cause, TimeoutError)
+                or is_visa_timeout(cause),
+            )
             raise
         except Exception as error:
             if self._concerns_connection(error):
                 raise
             now = time.monotonic()
-            if may_reopen and not isinstance(error, PARSE_ERRORS) and now > self._troubled_since.get(name, now) + RECOVER_EVERY_S:
+            if (
+                may_reopen
+                and not isinstance(error, PARSE_ERRORS)
+                and now > self._troubled_since.get(name, now) + RECOVER_EVERY_S
+            ):
                 del self._troubled_since[name]
             if name not in self._troubled_since:
-                print(f"the getter {name} has failed:\n{traceback.format_exc()}".encode("ascii", "backslashreplace").decode())
+                print(
+                    f"the getter {name} has failed:\n{traceback.format_exc()}".encode(
+                        "ascii", "backslashreplace"
+                    ).decode()
+                )
             self._record(name, is_troubled=True)
             raise DeviceError(f"{name} raised {type(error).__name__}: {error}") from error
         self._record(name, is_troubled=link._timeouts != timeouts)
 
     def _concerns_connection(self, error: Exception) -> bool:
         expected = [kind for kind in self._driver.expected if kind not in PARSE_ERRORS]
-        return isinstance(error, (OSError, ConfigError, Unreachable, *expected)) or is_visa_error(error)
+        return isinstance(error, (OSError, ConfigError, Unreachable, *expected)) or is_visa_error(
+            error
+        )
 
     def _record(self, name: str, *, is_troubled: bool) -> None:
         if is_troubled == (name in self._troubled_since):

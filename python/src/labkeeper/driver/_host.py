@@ -1,8 +1,10 @@
-"""`driver host`: runs one driver on the computer that the instrument is attached to, for the node of its site with the newest epoch.
+"""`driver host`: runs one driver on the computer that the instrument is attached to, for the node
+of its site with the newest epoch.
 
-Before the host replies OK to a node, it stores the epoch on disk and kills the previous owner's process. It then relays frames between the
-node and a new process. The settings come from the host's own arguments, never from the network. So does the code, unless the host is
-paired. The state and the pairing are read at each connection, so `driver join` and `driver reset` need no restart.
+Before the host replies OK to a node, it stores the epoch on disk and kills the previous owner's
+process. It then relays frames between the node and a new process. The settings come from the host's
+own arguments, never from the network. So does the code, unless the host is paired. The state and
+the pairing are read at each connection, so `driver join` and `driver reset` need no restart.
 """
 
 from __future__ import annotations
@@ -30,13 +32,16 @@ from ._twin import Server, hang_up
 
 log = logging.getLogger("labkeeper.host")
 
-# A node sends ten heartbeats per second. After three lease periods without one, it cannot be the owner.
+# A node sends ten heartbeats per second. After three lease periods without one, it cannot be the
+# owner.
 SILENCE_MAX_S = 5.0
 # How soon a connection ends after the host was paired or reset. A user does not notice a second.
 PAIRING_CHECK_S = 1.0
-# A refused node keeps trying. One line a minute shows that, and does not displace the rest of the log.
+# A refused node keeps trying. One line a minute shows that, and does not displace the rest of the
+# log.
 REFUSAL_LOG_S = 60.0
-# The log and its older files take at most 20 MB, which is months of a driver that prints a line a minute.
+# The log and its older files take at most 20 MB, which is months of a driver that prints a line a
+# minute.
 LOG_BYTES_MAX, LOG_BACKUPS = 5 << 20, 3
 # The longest first line is that of a deployment, with about 200 bytes.
 _LINE_BYTES_MAX = 400
@@ -50,7 +55,13 @@ def log_to(handler: logging.Handler) -> None:
 
 
 def log_file(file: Path) -> logging.Handler:
-    return RotatingFileHandler(file, maxBytes=LOG_BYTES_MAX, backupCount=LOG_BACKUPS, encoding="utf-8", errors="backslashreplace")
+    return RotatingFileHandler(
+        file,
+        maxBytes=LOG_BYTES_MAX,
+        backupCount=LOG_BACKUPS,
+        encoding="utf-8",
+        errors="backslashreplace",
+    )
 
 
 @dataclass
@@ -64,7 +75,13 @@ class _Owner:
 class Host(Server):
     """`local` is the code and the class from the command line. A paired host does not need them."""
 
-    def __init__(self, local: tuple[Code, str] | None, settings: dict[str, Value], address: str, files: HostFiles) -> None:
+    def __init__(
+        self,
+        local: tuple[Code, str] | None,
+        settings: dict[str, Value],
+        address: str,
+        files: HostFiles,
+    ) -> None:
         self._local, self._settings, self._files = local, settings, files
         if pairing := files.read_pairing():
             server_context(files, pairing)
@@ -87,14 +104,23 @@ class Host(Server):
                 if not pairing:
                     self._serve_node(connection, line, reader, writer, "")
                 elif parse_request(line):
-                    self._refuse(writer, peer, f"DOWN it is paired, but not with this site at this address; {RESET_REMEDY}")
+                    self._refuse(
+                        writer,
+                        peer,
+                        "DOWN it is paired, but not with this site at this address; "
+                        f"{RESET_REMEDY}",
+                    )
             return
         if not pairing:
-            return self._log_refusal(f"{peer}: its site expects a paired host, but this host is not paired")
+            return self._log_refusal(
+                f"{peer}: its site expects a paired host, but this host is not paired"
+            )
         try:
             stream = TlsStream(connection, server_context(self._files, pairing))
         except (OSError, ConfigError) as error:
-            return self._log_refusal(f"{peer}: TLS with the keys of this host's pairing has failed: {error}")
+            return self._log_refusal(
+                f"{peer}: TLS with the keys of this host's pairing has failed: {error}"
+            )
         reader, writer = io.BufferedReader(stream), cast("Any", stream)
         line = reader.readline(_LINE_BYTES_MAX)
         if line.startswith(_host_install.REQUEST):
@@ -119,11 +145,14 @@ class Host(Server):
         try:
             stored = self._files.read_claim()
             if is_paired and stored.site != claim.site:
-                stored = Claim()  # The epochs of another site do not apply to the one that the host was paired with.
+                # The epochs of another site do not apply to the one that the host was paired with.
+                stored = Claim()
             serves_old_node = self._owner is not None and not self._owner.claim.site
             if response := refusal(stored, claim, serves_old_node=serves_old_node):
                 return response
-            newest = claim._replace(site=claim.site or stored.site, level=max(claim.level, stored.level))
+            newest = claim._replace(
+                site=claim.site or stored.site, level=max(claim.level, stored.level)
+            )
             if newest != stored:
                 self._files.write_claim(newest)
         except OSError as error:
@@ -132,7 +161,14 @@ class Host(Server):
             return "DOWN the host's state file is damaged; delete it while no previous owner runs"
         return None
 
-    def _serve_node(self, connection: socket.socket, line: bytes, reader: IO[bytes], writer: IO[bytes], pairing: str) -> None:
+    def _serve_node(
+        self,
+        connection: socket.socket,
+        line: bytes,
+        reader: IO[bytes],
+        writer: IO[bytes],
+        pairing: str,
+    ) -> None:
         if not (request := parse_request(line)):
             return
         claim, node = request
@@ -167,7 +203,10 @@ class Host(Server):
                 with contextlib.suppress(OSError):
                     node.send(message)
 
-        forwarder, checked_at = threading.Thread(target=forward_to_node, daemon=True), time.monotonic()
+        forwarder, checked_at = (
+            threading.Thread(target=forward_to_node, daemon=True),
+            time.monotonic(),
+        )
         try:
             while True:
                 request = node.receive(pb.ToDriver)
@@ -177,7 +216,9 @@ class Host(Server):
                         raise ConnectionError("the host's pairing has changed")
                 if request.HasField("hello"):
                     try:
-                        code, packages = self._code_for(request.hello, is_paired=bool(owner.pairing))
+                        code, packages = self._code_for(
+                            request.hello, is_paired=bool(owner.pairing)
+                        )
                     except ConfigError as error:
                         self._log_refusal(f"the site's code {request.hello.digest!r:.40}: {error}")
                         node.send(pb.FromDriver(failure=failure(error)))
@@ -201,19 +242,40 @@ class Host(Server):
             owner.process = Process(code, packages, lambda line: log.info("driver: %s", line))
 
     def _code_for(self, hello: Any, *, is_paired: bool) -> tuple[Code, Path | None]:
-        """Returns the code that the site names, and the folder of its packages. Raises if the host does not have it."""
+        """Returns the code that the site names, and the folder of its packages. Raises if the host
+        does not have it.
+        """
         if is_paired and (deployed := _host_install.find(self._files.drivers, hello.digest)):
             return Code(deployed / "code"), deployed / "packages"
         if not self._local:
-            raise ConfigError("the host does not have the code that site.toml names; run `labkeeper driver deploy`")
+            raise ConfigError(
+                "the host does not have the code that site.toml names; run `labkeeper driver "
+                "deploy`"
+            )
         code, class_name = self._local
         if (hello.class_name, hello.digest) != (class_name, digest := code.digest()):
-            remedy = "run `labkeeper driver deploy`" if is_paired else "run it with the code that site.toml names"
+            remedy = (
+                "run `labkeeper driver deploy`"
+                if is_paired
+                else "run it with the code that site.toml names"
+            )
             raise ConfigError(f"the host has {class_name} of {code.title} ({digest}); {remedy}")
         return code, None
 
     def _local_hello(self, hello: Any) -> Any:
         """Returns the node's hello with the host's own settings."""
         settings = {key: to_value(value) for key, value in self._settings.items()}
-        local = {"class_name": hello.class_name, "link": "host", "settings": settings, "timeout_ms": hello.timeout_ms}
-        return pb.ToDriver(hello={"protocol": hello.protocol, "has_guard": hello.has_guard, "extra_credit": hello.extra_credit, **local})
+        local = {
+            "class_name": hello.class_name,
+            "link": "host",
+            "settings": settings,
+            "timeout_ms": hello.timeout_ms,
+        }
+        return pb.ToDriver(
+            hello={
+                "protocol": hello.protocol,
+                "has_guard": hello.has_guard,
+                "extra_credit": hello.extra_credit,
+                **local,
+            }
+        )

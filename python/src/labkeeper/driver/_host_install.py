@@ -1,10 +1,12 @@
-"""Installs code that the paired site has sent to a driver host. It runs beside the present driver, and does not disturb it.
+"""Installs code that the paired site has sent to a driver host. It runs beside the present driver,
+and does not disturb it.
 
 DIGEST-N/code/      the files that the digest covers
 DIGEST-N/packages/  the packages of its lock file
 DIGEST-N/ready      written last
 
-N counts the installations of a digest. Nothing is renamed or replaced, because Windows forbids that while a DLL is loaded.
+N counts the installations of a digest. Nothing is renamed or replaced, because Windows forbids that
+while a DLL is loaded.
 """
 
 from __future__ import annotations
@@ -47,7 +49,11 @@ _one_at_a_time = threading.Lock()
 
 def _installations(drivers: Path, digest: str) -> dict[int, Path]:
     folders = drivers.glob(f"{digest}-*") if re.fullmatch("[0-9a-f]{32}", digest) else ()
-    return {int(number): folder for folder in folders if (number := folder.name.partition("-")[2]).isdecimal()}
+    return {
+        int(number): folder
+        for folder in folders
+        if (number := folder.name.partition("-")[2]).isdecimal()
+    }
 
 
 def find(drivers: Path, digest: str) -> Path | None:
@@ -56,7 +62,9 @@ def find(drivers: Path, digest: str) -> Path | None:
     return next((folder for _, folder in newest_first if (folder / "ready").exists()), None)
 
 
-def serve(drivers: Path, setting_names: list[str], line: bytes, reader: IO[bytes], writer: IO[bytes]) -> None:
+def serve(
+    drivers: Path, setting_names: list[str], line: bytes, reader: IO[bytes], writer: IO[bytes]
+) -> None:
     """Handles a node's request to install code, or to report the tags of installed code."""
 
     def respond(kind: str, text: str) -> None:
@@ -85,7 +93,9 @@ def serve(drivers: Path, setting_names: list[str], line: bytes, reader: IO[bytes
         _one_at_a_time.release()
 
 
-def _install_archive(drivers: Path, digest: str, archive: bytes, arguments: list[str], show: Callable[[str], None]) -> str:
+def _install_archive(
+    drivers: Path, digest: str, archive: bytes, arguments: list[str], show: Callable[[str], None]
+) -> str:
     folder = drivers / f"{digest}-{max(_installations(drivers, digest), default=0) + 1}"
     try:
         with zipfile.ZipFile(io.BytesIO(archive)) as packed:
@@ -93,7 +103,10 @@ def _install_archive(drivers: Path, digest: str, archive: bytes, arguments: list
                 _extract(packed, entry, folder)
         code = Code(folder / "code")
         if code.digest() != digest:
-            raise ConfigError("the code has another digest on this computer; check for file names that differ only in case")
+            raise ConfigError(
+                "the code has another digest on this computer; check for file names that differ "
+                "only in case"
+            )
         show(f"installing {code.title} ({digest})")
         if _lock.requirements(_lock.read(code.folder)):
             _run_step(["packages", str(folder)], None, PACKAGES_MAX_S, show)
@@ -119,15 +132,25 @@ def _declared_tags(folder: Path, arguments: list[str], show: Callable[[str], Non
     return (folder / "tags.json").read_text("utf-8")
 
 
-def _run_step(arguments: list[str], packages: Path | None, limit_s: float, show: Callable[[str], None]) -> None:
-    """Runs `_main` in another process, and shows its output. Raises with its last line if it fails."""
+def _run_step(
+    arguments: list[str], packages: Path | None, limit_s: float, show: Callable[[str], None]
+) -> None:
+    """Runs `_main` in another process, and shows its output. Raises with its last line if it
+    fails.
+    """
     lines: queue.SimpleQueue[str | None] = queue.SimpleQueue()
     last, deadline = "the installation has failed", time.monotonic() + limit_s
-    step, succeeded = ProcessTree(__name__, arguments, packages, pipes_stderr=True), threading.Event()
-    output = threading.Thread(target=forward_lines, args=(step.child.stderr, lines.put), daemon=True)
+    step, succeeded = (
+        ProcessTree(__name__, arguments, packages, pipes_stderr=True),
+        threading.Event(),
+    )
+    output = threading.Thread(
+        target=forward_lines, args=(step.child.stderr, lines.put), daemon=True
+    )
 
     def await_result() -> None:
-        # The end of the output would come too late, because a library may start a program that keeps that pipe open.
+        # The end of the output would come too late, because a library may start a program that
+        # keeps that pipe open.
         assert step.child.stdin and step.child.stdout
         with step.child.stdin, step.child.stdout:
             if step.child.stdout.read(2) == b"OK":
@@ -160,7 +183,9 @@ def _next_line(lines: queue.SimpleQueue[str | None]) -> str | None:
 def _main(step: str, folder: Path, arguments: list[str]) -> None:
     if step == "packages":
         wheels = folder / "wheels"
-        _install.add_packages_to(folder / "packages", folder / "code", wheels if wheels.exists() else None)
+        _install.add_packages_to(
+            folder / "packages", folder / "code", wheels if wheels.exists() else None
+        )
     else:
         cls = Code(folder / "code").load(arguments[0])
         check_settings(cls, dict.fromkeys(arguments[1:]))

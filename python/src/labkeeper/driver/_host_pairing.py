@@ -1,4 +1,6 @@
-"""A driver host's side of a pairing: it exchanges a code for a key, and accepts mutual TLS with that key."""
+"""A driver host's side of a pairing: it exchanges a code for a key, and accepts mutual TLS with
+that key.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +24,24 @@ _READ_BYTES = 1 << 16
 
 
 def parse_code(text: str) -> tuple[bytes, bytes]:
-    """Returns a code's secret, and the start of the fingerprint of its site's CA. The code may have been wrapped or put in upper case."""
+    """Returns a code's secret, and the start of the fingerprint of its site's CA. The code may have
+    been wrapped or put in upper case.
+    """
     code = "".join(text.split()).lower()
     if not code.startswith(CODE_PREFIX):
-        raise ConfigError(f"the code does not begin with {CODE_PREFIX}; create one with `labkeeper driver invite`")
-    raw = bytes.fromhex(digits) if re.fullmatch("[0-9a-f]{72}", digits := code.removeprefix(CODE_PREFIX)) else b""
+        raise ConfigError(
+            f"the code does not begin with {CODE_PREFIX}; create one with `labkeeper driver invite`"
+        )
+    raw = (
+        bytes.fromhex(digits)
+        if re.fullmatch("[0-9a-f]{72}", digits := code.removeprefix(CODE_PREFIX))
+        else b""
+    )
     if not raw or zlib.crc32(raw[:32]).to_bytes(4) != raw[32:]:
-        raise ConfigError("the code is truncated or contains a typing error; copy it again, it has not been used up")
+        raise ConfigError(
+            "the code is truncated or contains a typing error; copy it again, it has not been used "
+            "up"
+        )
     return raw[:16], raw[16:32]
 
 
@@ -36,34 +49,53 @@ def join(files: HostFiles, code: str, endpoints: list[str]) -> str:
     """Pairs the host, and returns the address that the site has for it."""
     secret, pin = parse_code(code)
     files.prepare()
-    tempfile.TemporaryFile(dir=files.folder).close()  # The code would be lost if the key could not be stored.
+    # The code would be lost if the key could not be stored.
+    tempfile.TemporaryFile(dir=files.folder).close()
     node = find_node(endpoints)
     if not node.fingerprint.startswith(pin):
         raise ConfigError(
-            f"{node.endpoint} did not issue this code, so it was not sent; check the address, or create a new code after `cluster rekey`"
+            f"{node.endpoint} did not issue this code, so it was not sent; check the address, or "
+            "create a new code after `cluster rekey`"
         )
     pairing = node.call("DriverHostService/PairHost", {"secret": secret})
     # OpenSSL skips the first line, so one atomic write stores both certificates.
-    replace_file(files.pairing, f"accepts {ssl.PEM_cert_to_DER_cert(pairing.site_pem.strip()).hex()}\n{pairing.host_pem}")
+    replace_file(
+        files.pairing,
+        f"accepts {ssl.PEM_cert_to_DER_cert(pairing.site_pem.strip()).hex()}\n{pairing.host_pem}",
+    )
     return str(pairing.address)
 
 
 def server_context(files: HostFiles, pairing: str) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version, context.verify_mode, context.num_tickets = ssl.TLSVersion.TLSv1_3, ssl.CERT_REQUIRED, 0
+    context.minimum_version, context.verify_mode, context.num_tickets = (
+        ssl.TLSVersion.TLSv1_3,
+        ssl.CERT_REQUIRED,
+        0,
+    )
     try:
-        context.load_verify_locations(cadata=bytes.fromhex(pairing.partition("\n")[0].removeprefix("accepts ")))
+        context.load_verify_locations(
+            cadata=bytes.fromhex(pairing.partition("\n")[0].removeprefix("accepts "))
+        )
         context.load_cert_chain(files.pairing)
     except (ValueError, OSError):
-        raise ConfigError(f"{files.pairing} is damaged; pair the host again, or {RESET_REMEDY}") from None
+        raise ConfigError(
+            f"{files.pairing} is damaged; pair the host again, or {RESET_REMEDY}"
+        ) from None
     return context
 
 
 class TlsStream(io.RawIOBase):
-    """The server's end of a TLS connection. One thread may read while another writes, which an `SSLSocket` does not allow."""
+    """The server's end of a TLS connection. One thread may read while another writes, which an
+    `SSLSocket` does not allow.
+    """
 
     def __init__(self, connection: socket.socket, context: ssl.SSLContext) -> None:
-        self._connection, self._incoming, self._outgoing = connection, ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._connection, self._incoming, self._outgoing = (
+            connection,
+            ssl.MemoryBIO(),
+            ssl.MemoryBIO(),
+        )
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._lock = threading.Lock()
         while not self._continue_handshake():

@@ -19,7 +19,8 @@ from ._port import ConfigError
 LEVEL_WITH_ID = 4
 RESET_REMEDY = "to release it, run `python -m labkeeper driver reset` on its computer"
 _REQUEST = re.compile(
-    rb"LABKEEPER-(?:GATE/1|HOST/1 site=([0-9a-f-]{0,36}) level=(\d{1,3})) segment=([\w.-]{1,64}) epoch=(\d{1,20}) node=([\w.-]{0,64})\n"
+    rb"LABKEEPER-(?:GATE/1|HOST/1 site=([0-9a-f-]{0,36}) level=(\d{1,3})) segment=([\w.-]{1,64}) "
+    rb"epoch=(\d{1,20}) node=([\w.-]{0,64})\n"
 )
 _STORED = re.compile(rb"segment=([\w.-]*) epoch=(\d+)(?: site=([0-9a-f-]+) level=(\d+))?\s+")
 
@@ -52,7 +53,10 @@ def refusal(stored: Claim, claim: Claim, *, serves_old_node: bool) -> str | None
     # A site gives a higher epoch to the segment that receives a device.
     has_moved = claim.site and claim.site == stored.site and claim.epoch > stored.epoch
     if stored.segment not in ("", claim.segment) and not has_moved:
-        return f"DOWN this host serves the segment {stored.segment}; if the device has moved, delete the host's state file"
+        return (
+            f"DOWN this host serves the segment {stored.segment}; if the device has moved, delete "
+            "the host's state file"
+        )
     if claim.epoch < stored.epoch:
         return f"STALE epoch={stored.epoch}"
     return None
@@ -62,7 +66,9 @@ class HostFiles:
     def __init__(self, state: Path) -> None:
         self.state = state.absolute()
         self.folder = self.state.with_name(f"{state.name}.d")
-        self.pairing, self.drivers, self.log = (self.folder / name for name in ("pairing.pem", "drivers", "host.log"))
+        self.pairing, self.drivers, self.log = (
+            self.folder / name for name in ("pairing.pem", "drivers", "host.log")
+        )
 
     def prepare(self) -> None:
         """Checks the state file, and creates the folder beside it."""
@@ -75,7 +81,10 @@ class HostFiles:
         if not self.state.exists():
             return Claim()
         if not (found := _STORED.fullmatch(self.state.read_bytes())):
-            raise ConfigError(f"{self.state} is not a host's state file; choose another file, or delete it while no previous owner runs")
+            raise ConfigError(
+                f"{self.state} is not a host's state file; choose another file, or delete it while "
+                "no previous owner runs"
+            )
         segment, epoch, site, level = (group.decode() for group in found.groups(b""))
         return Claim(segment, int(epoch), site, int(level or 0))
 

@@ -1,4 +1,6 @@
-"""Ends the running method when a safe value cannot wait for it. A new process would not start before the lease ends."""
+"""Ends the running method when a safe value cannot wait for it. A new process would not start
+before the lease ends.
+"""
 
 from __future__ import annotations
 
@@ -10,11 +12,15 @@ from collections.abc import Iterator
 
 
 class Interrupted(BaseException):
-    """Like `KeyboardInterrupt`, it passes a driver's `except Exception`, and runs its `finally` blocks."""
+    """Like `KeyboardInterrupt`, it passes a driver's `except Exception`, and runs its `finally`
+    blocks.
+    """
 
 
 class Interrupts:
-    """Create it in the main thread. Windows has no such signal, so a method there ends at its next exchange with the node."""
+    """Create it in the main thread. Windows has no such signal, so a method there ends at its next
+    exchange with the node.
+    """
 
     def __init__(self) -> None:
         self._thread = threading.get_ident()
@@ -32,7 +38,9 @@ class Interrupts:
 
     @contextlib.contextmanager
     def allowed(self, is_allowed: bool) -> Iterator[None]:
-        """Allows or defers interruptions. An exchange with the node must defer them, so that its messages stay paired."""
+        """Allows or defers interruptions. An exchange with the node must defer them, so that its
+        messages stay paired.
+        """
         if threading.get_ident() != self._thread:
             yield
             return

@@ -1,4 +1,6 @@
-"""A Windows job object, which kills a driver process and its children. Windows also kills them when the job's owner exits."""
+"""A Windows job object, which kills a driver process and its children. Windows also kills them when
+the job's owner exits.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +37,13 @@ class _Limits(ctypes.Structure):
 class _Accounting(ctypes.Structure):
     """JOBOBJECT_BASIC_ACCOUNTING_INFORMATION."""
 
-    _fields_ = (("times", c_int64 * 4), ("faults", c_uint32), ("total", c_uint32), ("active", c_uint32), ("terminated", c_uint32))
+    _fields_ = (
+        ("times", c_int64 * 4),
+        ("faults", c_uint32),
+        ("total", c_uint32),
+        ("active", c_uint32),
+        ("terminated", c_uint32),
+    )
 
 
 def _checked(result: int | None) -> int:
@@ -48,15 +56,23 @@ class Job:
     def __init__(self, pid: int) -> None:
         self._handle = c_void_p(_checked(_kernel.CreateJobObjectW(None, None)))
         limits = _Limits(flags=_KILL_ON_JOB_CLOSE)
-        _checked(_kernel.SetInformationJobObject(self._handle, _EXTENDED_LIMITS, ctypes.byref(limits), ctypes.sizeof(limits)))
-        process = c_void_p(_checked(_kernel.OpenProcess(_PROCESS_SET_QUOTA_AND_TERMINATE, False, pid)))
+        _checked(
+            _kernel.SetInformationJobObject(
+                self._handle, _EXTENDED_LIMITS, ctypes.byref(limits), ctypes.sizeof(limits)
+            )
+        )
+        process = c_void_p(
+            _checked(_kernel.OpenProcess(_PROCESS_SET_QUOTA_AND_TERMINATE, False, pid))
+        )
         try:
             _checked(_kernel.AssignProcessToJobObject(self._handle, process))
         finally:
             _kernel.CloseHandle(process)
 
     def kill(self) -> None:
-        """Kills all processes, waits until they have exited, and closes the job. In a virtual environment, Python itself is a child."""
+        """Kills all processes, waits until they have exited, and closes the job. In a virtual
+        environment, Python itself is a child.
+        """
         _kernel.TerminateJobObject(self._handle, 1)
         counts = _Accounting()
         query = (self._handle, _BASIC_ACCOUNTING, ctypes.byref(counts), ctypes.sizeof(counts), None)

@@ -1,4 +1,6 @@
-"""The keywords of `tag`, `action`, `Pushed` and `Kept`. Type checkers and the class definition both reject any other keyword."""
+"""The keywords of `tag`, `action`, `Pushed` and `Kept`. Type checkers and the class definition both
+reject any other keyword.
+"""
 
 import argparse
 import contextlib
@@ -13,7 +15,9 @@ Range = Sequence[float] | Mapping[str, float]
 
 
 class TagKeys(TypedDict, total=False):
-    """A tag's keys in site.toml. The two tolerances are short for a `verify` table with the tag itself as the readback."""
+    """A tag's keys in site.toml. The two tolerances are short for a `verify` table with the tag
+    itself as the readback.
+    """
 
     type: str
     title: str
@@ -27,7 +31,9 @@ class TagKeys(TypedDict, total=False):
     poll: str | None
     max_age: str
     alive: bool | Mapping[str, bool | int | float | str]
-    """Makes this tag the device's `alive` tag: True for a flag, or a condition such as `{"changes_within": "3s"}`."""
+    """Makes this tag the device's `alive` tag: True for a flag, or a condition such as
+    `{"changes_within": "3s"}`.
+    """
     valid: Range
     labels: Mapping[int, str] | Mapping[str, str]
     alarms: Sequence[Mapping[str, Any]]
@@ -64,7 +70,9 @@ def suggestion(name: str, known: Iterable[str]) -> str:
     """Returns the remedy for an unknown name: the most similar names, or else all names."""
     known = sorted(known)
     similar = difflib.get_close_matches(name, known)
-    return f"did you mean {' or '.join(similar)}?" if similar else f"choose from: {', '.join(known)}"
+    return (
+        f"did you mean {' or '.join(similar)}?" if similar else f"choose from: {', '.join(known)}"
+    )
 
 
 def parse_setting(text: str) -> tuple[str, bool | int | float | str]:
@@ -73,7 +81,9 @@ def parse_setting(text: str) -> tuple[str, bool | int | float | str]:
     if not equals or not key.isidentifier():
         raise argparse.ArgumentTypeError(f"{text!r} is not NAME=VALUE")
     with contextlib.suppress(ValueError):
-        if isinstance(typed := tomllib.loads(f"value = {value}")["value"], bool | int | float | str):
+        if isinstance(
+            typed := tomllib.loads(f"value = {value}")["value"], bool | int | float | str
+        ):
             return key, typed
     return key, value
 

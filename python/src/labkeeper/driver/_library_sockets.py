@@ -1,4 +1,6 @@
-"""Time limits for the sockets that pyserial and PyVISA open by themselves. They apply only on Linux."""
+"""Time limits for the sockets that pyserial and PyVISA open by themselves. They apply only on
+Linux.
+"""
 
 import contextlib
 import os
@@ -23,7 +25,9 @@ def descriptors() -> set[int]:
 
 
 def limit_retransmission(descriptor: int, limit_ms: int) -> None:
-    """Gives a library's socket the options of a node's. The kernel would otherwise deliver a write minutes later, when a cable returns."""
+    """Gives a library's socket the options of a node's. The kernel would otherwise deliver a write
+    minutes later, when a cable returns.
+    """
     if sys.platform != "linux":
         return
     with contextlib.suppress(OSError), _borrow(descriptor) as stream:
@@ -33,7 +37,9 @@ def limit_retransmission(descriptor: int, limit_ms: int) -> None:
 
 @contextlib.contextmanager
 def handshake_timeout(seconds: float) -> Iterator[None]:
-    """Every `seconds`, aborts the unanswered TCP handshakes that began in this block. Their failure becomes a `TimeoutError`."""
+    """Every `seconds`, aborts the unanswered TCP handshakes that began in this block. Their failure
+    becomes a `TimeoutError`.
+    """
     before, aborted, ended = descriptors(), threading.Event(), threading.Event()
 
     def abort() -> None:

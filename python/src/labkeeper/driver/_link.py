@@ -20,16 +20,21 @@ ARRAY_BYTES_MAX = 32 << 20
 BLOCK_HEADER_BYTES_MAX = 64
 # How long an instrument on GPIB or USB gets to hand over a response that it already has.
 HELD_RESPONSE_MS = 100
-# The most responses that are fetched to be discarded. Each timeout leaves one, and an old meter responds to every read.
+# The most responses that are fetched to be discarded. Each timeout leaves one, and an old meter
+# responds to every read.
 HELD_RESPONSES_MAX = 4
 
 
 class DeviceError(Exception):
-    """The instrument responded with an error. A setter or an action that raises it guarantees that nothing was done."""
+    """The instrument responded with an error. A setter or an action that raises it guarantees that
+    nothing was done.
+    """
 
 
 class WriteRefused(DeviceError):
-    """The driver's own code has called a setter or an action, and the lease, a deadline, a hold or an interlock forbids that write."""
+    """The driver's own code has called a setter or an action, and the lease, a deadline, a hold or
+    an interlock forbids that write.
+    """
 
 
 class MethodThread(threading.Thread):
@@ -40,30 +45,42 @@ class MethodThread(threading.Thread):
 
 
 def is_method_thread() -> bool:
-    return threading.current_thread() is threading.main_thread() or isinstance(threading.current_thread(), MethodThread)
+    return threading.current_thread() is threading.main_thread() or isinstance(
+        threading.current_thread(), MethodThread
+    )
 
 
 def require_method_thread() -> None:
     if not is_method_thread():
-        raise RuntimeError("the node's link can be used only in the driver's methods, not in other threads")
+        raise RuntimeError(
+            "the node's link can be used only in the driver's methods, not in other threads"
+        )
 
 
 class Link:
-    """A connection to an instrument. A read that times out raises `TimeoutError`, and a broken connection raises `OSError`."""
+    """A connection to an instrument. A read that times out raises `TimeoutError`, and a broken
+    connection raises `OSError`.
+    """
 
     send_end = "\n"
     receive_end = "\n"
     encoding = "latin-1"
     _is_input_stale = False
     _is_first_send = False  # The runtime sets this when a getter or a setter begins.
-    _sends = 0  # Counts the attempts to send, so that the runtime knows whether a failed setter can have changed the instrument.
-    _receipts = _timeouts = 0  # Count the reads that have returned bytes, and those that have timed out.
-    _before_send: ClassVar[Callable[..., None]] = staticmethod(lambda _: None)  # The write guard, which may raise `WriteRefused`.
-    _failure: Exception | None = None  # The last error of the node's link, which a library may have caught.
+    # Counts the attempts to send, so that the runtime knows whether a failed setter can have
+    # changed the instrument.
+    _sends = 0
+    # Count the reads that have returned bytes, and those that have timed out.
+    _receipts = _timeouts = 0
+    # The write guard, which may raise `WriteRefused`.
+    _before_send: ClassVar[Callable[..., None]] = staticmethod(lambda _: None)
+    # The last error of the node's link, which a library may have caught.
+    _failure: Exception | None = None
     _gpib: Prologix | None = None  # The adapter between the connection and the instrument.
     _holds_responses = False  # Whether a response waits in the instrument until it is fetched.
     _may_hold_late_response = False
-    _has_message_ended = False  # Whether the instrument has marked the last received byte as the end of its response.
+    # Whether the instrument has marked the last received byte as the end of its response.
+    _has_message_ended = False
 
     def __init__(self) -> None:
         self._input_buffer = bytearray()
@@ -73,7 +90,8 @@ class Link:
 
         Args:
             line: The query, without its terminator.
-            timeout: The seconds to wait in place of the device's timeout. Only `open` and an action can have more time than that.
+            timeout: The seconds to wait in place of the device's timeout. Only `open` and an action
+                can have more time than that.
 
         Examples:
             >>> link.ask("PV?")
@@ -84,7 +102,8 @@ class Link:
         return self._line(None if timeout is None else max(1, round(timeout * 1000)))
 
     def ask_block(self, line: str, *, terminated: bool = True) -> bytes:
-        """Like `ask`, for a response that is an IEEE 488.2 definite-length block. Returns its data, for `numpy.frombuffer(data, ">i2")`.
+        """Like `ask`, for a response that is an IEEE 488.2 definite-length block. Returns its data,
+        for `numpy.frombuffer(data, ">i2")`.
 
         Args:
             line: The query, without its terminator.
@@ -99,21 +118,33 @@ class Link:
         end, header = self.receive_end.encode(self.encoding), b""
         while not header.endswith(b"#"):
             if len(header) >= BLOCK_HEADER_BYTES_MAX or (end and header.endswith(end)):
-                raise OSError(f"the response to {line!r} is {header!r}, which is not a binary block; select a binary format")
+                raise OSError(
+                    f"the response to {line!r} is {header!r}, which is not a binary block; select "
+                    "a binary format"
+                )
             header += self.receive(1)
         digit_count = self.receive(1)
         length = self.receive(int(digit_count)) if digit_count.isdigit() else b""
         if not length.isdigit() or int(length) > ARRAY_BYTES_MAX:
             problem = f"the response to {line!r} starts with {header + digit_count + length!r}"
-            raise OSError(f"{problem}, which is not a definite-length block of at most {ARRAY_BYTES_MAX >> 20} MiB")
+            raise OSError(
+                f"{problem}, which is not a definite-length block of at most "
+                f"{ARRAY_BYTES_MAX >> 20} MiB"
+            )
         try:
             data = self.receive(int(length))
         except TimeoutError:
-            raise TimeoutError(f"only {len(self._input_buffer)} of {int(length)} bytes arrived; increase the device's timeout") from None
+            raise TimeoutError(
+                f"only {len(self._input_buffer)} of {int(length)} bytes arrived; increase the "
+                "device's timeout"
+            ) from None
         try:
             rest = self.line() if terminated else ""
         except TimeoutError:
-            raise TimeoutError(f"no {end!r} followed the block for {line!r}; if the instrument sends none, pass terminated=False") from None
+            raise TimeoutError(
+                f"no {end!r} followed the block for {line!r}; if the instrument sends none, pass "
+                "terminated=False"
+            ) from None
         if rest:
             raise OSError(f"the block for {line!r} is followed by {rest[:60]!r} instead of {end!r}")
         return data
@@ -122,7 +153,8 @@ class Link:
         """Sends a line.
 
         Args:
-            line: The command, without its terminator. A line that contains one raises `DeviceError`.
+            line: The command, without its terminator. A line that contains one raises
+                `DeviceError`.
 
         Examples:
             >>> link.tell("SL 180")
@@ -146,7 +178,10 @@ class Link:
                 return self.receive().decode(self.encoding, "replace").strip()
             if len(self._input_buffer) > LINE_BYTES_MAX:
                 self._input_buffer.clear()
-                raise OSError(f"the instrument has sent {LINE_BYTES_MAX} bytes without {end!r}; check link.receive_end")
+                raise OSError(
+                    f"the instrument has sent {LINE_BYTES_MAX} bytes without {end!r}; check "
+                    "link.receive_end"
+                )
             self._fill_buffer(timeout_ms)
         return self.receive(at + len(end))[:at].decode(self.encoding, "replace").strip()
 
@@ -173,7 +208,8 @@ class Link:
         r"""Returns received bytes.
 
         Args:
-            count: The exact number of bytes. Without it, the call returns the bytes that arrive next.
+            count: The exact number of bytes. Without it, the call returns the bytes that arrive
+                next.
 
         Examples:
             >>> link.tell("PV?")
@@ -254,9 +290,11 @@ class Link:
         raise NotImplementedError
 
     def _discard_input_of_earlier_methods(self) -> None:
-        """Prepares a send by a library. An extra line that stayed unread would give every later query the previous query's response.
+        """Prepares a send by a library. An extra line that stayed unread would give every later
+        query the previous query's response.
 
-        Input is kept within a method, because a library may send several queries before it reads their responses.
+        Input is kept within a method, because a library may send several queries before it reads
+        their responses.
         """
         if self._is_first_send:
             self._discard_input()
@@ -265,18 +303,26 @@ class Link:
         if self._gpib and (request := self._gpib.read()):
             self._send(request, afresh=False)
         try:
-            self._input_buffer += self._receive() if timeout_ms is None else self._receive_within(timeout_ms)
+            self._input_buffer += (
+                self._receive() if timeout_ms is None else self._receive_within(timeout_ms)
+            )
             self._receipts += 1
         except TimeoutError as error:
             self._timeouts += 1
             if not self._input_buffer:
                 raise
-            raise TimeoutError(f"{error}: only {bytes(self._input_buffer[:60])!r} arrived; check link.receive_end") from None
+            raise TimeoutError(
+                f"{error}: only {bytes(self._input_buffer[:60])!r} arrived; check link.receive_end"
+            ) from None
 
     def _encoded(self, line: str) -> bytes:
-        """Encodes a line. It may contain a user's setpoint text, so an invalid line raises `DeviceError` and is not treated as a bug."""
+        """Encodes a line. It may contain a user's setpoint text, so an invalid line raises
+        `DeviceError` and is not treated as a bug.
+        """
         if any(end in line for end in ("\r", "\n", self.send_end or "\n")):
-            raise DeviceError(f"{line!r} contains a line terminator, which would start another command")
+            raise DeviceError(
+                f"{line!r} contains a line terminator, which would start another command"
+            )
         try:
             return (line + self.send_end).encode(self.encoding)
         except UnicodeEncodeError:
@@ -290,7 +336,10 @@ class Link:
         return self._receive()
 
     def _receive(self) -> bytes:
-        raise RuntimeError("there is no link: configure an address as the link, or set self.link in open(); __init__ cannot use it")
+        raise RuntimeError(
+            "there is no link: configure an address as the link, or set self.link in open(); "
+            "__init__ cannot use it"
+        )
 
 
 class SerialLink(Link):
@@ -316,7 +365,8 @@ class SerialLink(Link):
 
     def _send(self, data: bytes, *, afresh: bool) -> None:
         if afresh:
-            self._port.read(self._port.in_waiting)  # Unlike the next line, this raises OSError if the port is unplugged.
+            # Unlike the next line, this raises OSError if the port is unplugged.
+            self._port.read(self._port.in_waiting)
             self._port.reset_input_buffer()
         self._port.write(data)
 

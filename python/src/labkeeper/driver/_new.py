@@ -93,25 +93,44 @@ _LOCK = f"""\
 # The driver's dependencies other than labkeeper, with hashes. List them under dependencies in pyproject.toml.
 # `labkeeper driver deploy` then fills this file. Before `labkeeper driver install`, fill it with:
 #   uv pip compile --generate-hashes pyproject.toml -o {LOCK}
-"""
+"""  # noqa: E501
 
 
 def names(folder: Path, class_name: str | None) -> tuple[str, str]:
     """Returns the names of the module and the class of a new driver."""
     name = folder.resolve().name
     module = name.replace("-", "_")
-    is_taken = keyword.iskeyword(module) or module in {*sys.stdlib_module_names, "labkeeper", "conftest"} or module.startswith("test_")
+    is_taken = (
+        keyword.iskeyword(module)
+        or module in {*sys.stdlib_module_names, "labkeeper", "conftest"}
+        or module.startswith("test_")
+    )
     if is_taken or not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]*", module):
-        raise ConfigError(f"{name!r} cannot be the name of a driver's module; choose one like carbolite")
+        raise ConfigError(
+            f"{name!r} cannot be the name of a driver's module; choose one like carbolite"
+        )
     class_name = class_name or module.title().replace("_", "")
-    if not re.fullmatch(r"[A-Z][A-Za-z0-9_]*", class_name) or class_name in ("Driver", "Twin", "DeviceError", *keyword.kwlist):
-        raise ConfigError(f"{class_name!r} cannot be the name of its class; choose one like --class Furnace")
+    if not re.fullmatch(r"[A-Z][A-Za-z0-9_]*", class_name) or class_name in (
+        "Driver",
+        "Twin",
+        "DeviceError",
+        *keyword.kwlist,
+    ):
+        raise ConfigError(
+            f"{class_name!r} cannot be the name of its class; choose one like --class Furnace"
+        )
     return module, class_name
 
 
 def write_project(folder: Path, dependencies: list[str], modules: dict[str, str]) -> list[Path]:
-    project = f'[project]\nname = "{folder.resolve().name}"\nversion = "0.1.0"\ndependencies = {json.dumps(dependencies)}\n'
-    files = {folder / name: text for name, text in {"pyproject.toml": project, LOCK: _LOCK, **modules}.items()}
+    project = (
+        f'[project]\nname = "{folder.resolve().name}"\nversion = "0.1.0"\n'
+        f"dependencies = {json.dumps(dependencies)}\n"
+    )
+    files = {
+        folder / name: text
+        for name, text in {"pyproject.toml": project, LOCK: _LOCK, **modules}.items()
+    }
     if existing := [file for file in files if file.exists()]:
         raise ConfigError(f"{existing[0]} already exists; choose another directory")
     folder.mkdir(parents=True, exist_ok=True)
@@ -122,4 +141,8 @@ def write_project(folder: Path, dependencies: list[str], modules: dict[str, str]
 
 def new(folder: Path, class_name: str | None) -> list[Path]:
     module, class_name = names(folder, class_name)
-    return write_project(folder, [], {f"{module}.py": _MODULE.replace("Furnace", class_name), f"test_{module}.py": _TESTS})
+    return write_project(
+        folder,
+        [],
+        {f"{module}.py": _MODULE.replace("Furnace", class_name), f"test_{module}.py": _TESTS},
+    )

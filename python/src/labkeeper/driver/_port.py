@@ -1,4 +1,6 @@
-"""Both ends of the protocol between a node and a driver process: the messages of `port.proto` in length-prefixed frames."""
+"""Both ends of the protocol between a node and a driver process: the messages of `port.proto` in
+length-prefixed frames.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,9 @@ TRACEBACK_CHARS_MAX = 8_000
 
 
 class ConfigError(Exception):
-    """The configuration or the request does not match the driver's code. The message includes the remedy."""
+    """The configuration or the request does not match the driver's code. The message includes the
+    remedy.
+    """
 
 
 # Indexed by the numbers of PortFailure.Kind.
@@ -25,12 +29,15 @@ _FAILURES: list[type[Exception]] = [ConnectionError, TimeoutError, DeviceError, 
 
 
 def printable(text: str) -> str:
-    """Replaces lone surrogates, which protobuf rejects. File names and libraries can leave them in messages."""
+    """Replaces lone surrogates, which protobuf rejects. File names and libraries can leave them in
+    messages.
+    """
     return text.encode(errors="replace").decode()
 
 
 def failure(error: BaseException) -> Any:
-    if isinstance(error, BadQuality | Rejected):  # This affects one computed tag, and the others stay good.
+    # This affects one computed tag, and the others stay good.
+    if isinstance(error, BadQuality | Rejected):
         error = DeviceError(error.message)
     if is_visa_timeout(error):
         error = TimeoutError(str(error))
@@ -52,13 +59,17 @@ class Port:
     def send(self, message: Any) -> None:
         body = message.SerializeToString()
         if len(body) > MESSAGE_BYTES_MAX:
-            raise ValueError(f"{len(body)} bytes do not fit into a frame; send at most 1 MB at a time")
+            raise ValueError(
+                f"{len(body)} bytes do not fit into a frame; send at most 1 MB at a time"
+            )
         with self._sending:
             self._writer.write(len(body).to_bytes(4) + body)
             self._writer.flush()
 
     def receive(self, kind: Any) -> Any:
-        """Returns the next message. Raises `OSError` at the end of the stream and for an invalid frame."""
+        """Returns the next message. Raises `OSError` at the end of the stream and for an invalid
+        frame.
+        """
         length = int.from_bytes(self._read_exactly(4))
         if length > MESSAGE_BYTES_MAX:
             raise ConnectionError(f"a frame of {length} bytes exceeds the limit")

@@ -1,4 +1,6 @@
-"""A driver process under a host or a bench. It is the same runtime that nodes start, but on pipes, which also work on Windows."""
+"""A driver process under a host or a bench. It is the same runtime that nodes start, but on pipes,
+which also work on Windows.
+"""
 
 from __future__ import annotations
 
@@ -23,15 +25,20 @@ if sys.platform == "win32":
 LINE_BYTES_MAX = 2_000
 # The packages come first on the path. `addsitedir` processes their .pth files, which pywin32 needs.
 _WITH_PACKAGES = (
-    "import runpy, site, sys; folder, module = sys.argv.pop(1), sys.argv.pop(1); sys.path.insert(0, folder); site.addsitedir(folder); "
-    "runpy.run_module(module, run_name='__main__', alter_sys=True)"
+    "import runpy, site, sys; folder, module = sys.argv.pop(1), sys.argv.pop(1); "
+    "sys.path.insert(0, folder); site.addsitedir(folder); runpy.run_module(module, "
+    "run_name='__main__', alter_sys=True)"
 )
 
 
 class ProcessTree:
-    """Runs a Python module, with the packages in a folder if there is one. It can be killed with all its children."""
+    """Runs a Python module, with the packages in a folder if there is one. It can be killed with
+    all its children.
+    """
 
-    def __init__(self, module: str, arguments: list[str], packages: Path | None, *, pipes_stderr: bool) -> None:
+    def __init__(
+        self, module: str, arguments: list[str], packages: Path | None, *, pipes_stderr: bool
+    ) -> None:
         start = ["-c", _WITH_PACKAGES, str(packages), module] if packages else ["-m", module]
         self.child = subprocess.Popen(
             [sys.executable, "-P", "-u", *start, *arguments],
@@ -68,16 +75,24 @@ def forward_lines(pipe: IO[bytes], show: Callable[[str], None]) -> None:
 class Process(ProcessTree):
     """The runtime of one driver. Its output goes to `show`, or else to standard error."""
 
-    def __init__(self, code: Code, packages: Path | None = None, show: Callable[[str], None] | None = None) -> None:
-        super().__init__("labkeeper.driver._runtime", [str(code.folder)], packages, pipes_stderr=show is not None)
+    def __init__(
+        self, code: Code, packages: Path | None = None, show: Callable[[str], None] | None = None
+    ) -> None:
+        super().__init__(
+            "labkeeper.driver._runtime", [str(code.folder)], packages, pipes_stderr=show is not None
+        )
         assert self.child.stdout and self.child.stdin
         self._pipes = self.child.stdout, self.child.stdin
         self._port = Port(*self._pipes)
         if show:
-            threading.Thread(target=forward_lines, args=(self.child.stderr, show), daemon=True).start()
+            threading.Thread(
+                target=forward_lines, args=(self.child.stderr, show), daemon=True
+            ).start()
 
     def send(self, message: Any) -> None:
-        """Sends a message. Errors are ignored, because `messages` reports the exit of the process."""
+        """Sends a message. Errors are ignored, because `messages` reports the exit of the
+        process.
+        """
         with contextlib.suppress(OSError, ValueError):
             self._port.send(message)
 
@@ -91,4 +106,9 @@ class Process(ProcessTree):
             with contextlib.suppress(OSError):
                 pipe.close()
         status = self.child.returncode
-        yield pb.FromDriver(ended=f"its process ended with {f'signal {-status}' if status < 0 else f'exit status {status}'}")
+        yield pb.FromDriver(
+            ended=(
+                "its process ended with "
+                f"{f'signal {-status}' if status < 0 else f'exit status {status}'}"
+            )
+        )

@@ -1,4 +1,6 @@
-"""Flow control for pushed samples, without I/O. All samples are sent while there is credit, and otherwise only the newest of each tag."""
+"""Flow control for pushed samples, without I/O. All samples are sent while there is credit, and
+otherwise only the newest of each tag.
+"""
 
 from collections import Counter, deque
 from dataclasses import dataclass, field
@@ -14,7 +16,9 @@ Columns = dict[str, list[Value | None]]
 
 @dataclass
 class Batch:
-    """The content of one message. The node processes `dropped`, `samples` and `blocks` in this order."""
+    """The content of one message. The node processes `dropped`, `samples` and `blocks` in this
+    order.
+    """
 
     dropped: dict[str, int] = field(default_factory=dict)
     samples: list[tuple[str, Value | None]] = field(default_factory=list)
@@ -26,11 +30,14 @@ class Pushes:
     def __init__(self) -> None:
         self._credit, self._sends_blocks = CREDIT, False
         self._ready: deque[Batch] = deque()
-        # The newest value of each tag that waits for credit, and the number of samples that it has replaced.
+        # The newest value of each tag that waits for credit, and the number of samples that it has
+        # replaced.
         self._newest: dict[str, tuple[Value | None, int]] = {}
 
     def start(self, extra_credit: int) -> None:
-        """Applies the node's hello. A node that grants no extra credit gets a block as single samples."""
+        """Applies the node's hello. A node that grants no extra credit gets a block as single
+        samples.
+        """
         self._sends_blocks = extra_credit > 0
         self.grant(extra_credit)
 
@@ -47,7 +54,9 @@ class Pushes:
             part = slice(start, min(rows, start + step))
             if self._sends_blocks:
                 batch = self._reserve((part.stop - start) * len(columns))
-                batch.blocks.append((times[part], {name: values[part] for name, values in columns.items()}))
+                batch.blocks.append(
+                    (times[part], {name: values[part] for name, values in columns.items()})
+                )
             else:
                 for name, values in columns.items():
                     self.add(name, values[start])

@@ -14,7 +14,8 @@ class LinkAdapter(Adapter):  # type: ignore[misc]
     def __init__(self, link: Link) -> None:
         super().__init__()
         self._link = link
-        # Some instruments use the PyVISA resource of their adapter directly. PyVISA refuses a terminator that repeats its last character.
+        # Some instruments use the PyVISA resource of their adapter directly. PyVISA refuses a
+        # terminator that repeats its last character.
         with contextlib.suppress(ValueError):
             self.connection = link.visa()
 

@@ -1,7 +1,7 @@
 """Runs `driver install` on a node's host: through SSH, or directly if it is this host.
 
-The command is a fixed program that unpacks an archive from its standard input. The archive has the driver, and this package with its
-dependencies, so the host needs only Python.
+The command is a fixed program that unpacks an archive from its standard input. The archive has the
+driver, and this package with its dependencies, so the host needs only Python.
 """
 
 from __future__ import annotations
@@ -30,21 +30,34 @@ from ._port import ConfigError
 _UNPACK_AND_INSTALL = "; ".join(
     [
         "import os, runpy, sys, tarfile, tempfile",
-        'sys.version_info >= (3, 11) or sys.exit(sys.executable + " is older than Python 3.11; choose another with --python")',
+        (
+            'sys.version_info >= (3, 11) or sys.exit(sys.executable + " is older than Python 3.11; '
+            'choose another with --python")'
+        ),
         "scratch = tempfile.TemporaryDirectory()",
         'tarfile.open(fileobj=sys.stdin.buffer, mode="r|gz").extractall(scratch.name)',
         'sys.path.insert(0, scratch.name + "/tool")',
         'wheels = scratch.name + "/wheels"',
-        'sys.argv[1:1] = ["install", scratch.name + "/code"] + ["--wheels", wheels] * os.path.isdir(wheels)',
+        (
+            'sys.argv[1:1] = ["install", scratch.name + "/code"] + ["--wheels", wheels] * '
+            "os.path.isdir(wheels)"
+        ),
         'runpy.run_module("labkeeper.driver", run_name="__main__")',
     ]
 )
-# It runs its first argument with the Python of the installed code. The other arguments are the directory, the digest and the class.
+# It runs its first argument with the Python of the installed code. The other arguments are the
+# directory, the digest and the class.
 _RUN_INSTALLED = "; ".join(
     [
         "import os, sys",
-        f'folder = os.path.join(sys.argv[2] or os.environ.get("LABKEEPER_DRIVERS", "{DIR_DEFAULT}"), sys.argv[3])',
-        'os.execv(folder + "/bin/python", [folder + "/bin/python", "-I", "-B", "-c", sys.argv[1], folder + "/code", sys.argv[4]])',
+        (
+            'folder = os.path.join(sys.argv[2] or os.environ.get("LABKEEPER_DRIVERS", '
+            f'"{DIR_DEFAULT}"), sys.argv[3])'
+        ),
+        (
+            'os.execv(folder + "/bin/python", [folder + "/bin/python", "-I", "-B", "-c", '
+            'sys.argv[1], folder + "/code", sys.argv[4]])'
+        ),
     ]
 )
 # It uses only names that the runtime of every released version has.
@@ -60,9 +73,17 @@ _PRINT_TAGS = "; ".join(
 )
 # A node gives an import 30 s, and SSH may need 15 s to connect.
 _PRINT_TAGS_S = 45
-# BatchMode turns a password prompt into an error, because several hosts are contacted at once. A host that does not respond is given up
-# after 15 s, or after 45 s during the installation.
-_SSH_OPTIONS = ["-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=15", "-o", "ServerAliveInterval=15"]
+# BatchMode turns a password prompt into an error, because several hosts are contacted at once. A
+# host that does not respond is given up after 15 s, or after 45 s during the installation.
+_SSH_OPTIONS = [
+    "-T",
+    "-o",
+    "BatchMode=yes",
+    "-o",
+    "ConnectTimeout=15",
+    "-o",
+    "ServerAliveInterval=15",
+]
 # SSH can pass a destination to a shell, in a ProxyCommand.
 _DESTINATION = re.compile(r"[\w:][\w.:@%/\[\]-]*", re.ASCII)
 
@@ -77,7 +98,9 @@ class Options:
 
 
 def is_this_host(host: str) -> bool:
-    """Returns whether the name or address belongs to this host. Only then can a socket be bound to it."""
+    """Returns whether the name or address belongs to this host. Only then can a socket be bound to
+    it.
+    """
     try:
         family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]
         with socket.socket(family, kind) as probe:
@@ -94,20 +117,49 @@ def command(destination: str | None, options: Options) -> list[str]:
     return _python_command(destination, options, _UNPACK_AND_INSTALL, *arguments)
 
 
-def installed_tags(destinations: list[str | None], options: Options, digest: str, class_name: str) -> dict[str, Any] | None:
-    """Returns the tags that a class of installed code declares, from the first host that has the code."""
+def installed_tags(
+    destinations: list[str | None], options: Options, digest: str, class_name: str
+) -> dict[str, Any] | None:
+    """Returns the tags that a class of installed code declares, from the first host that has the
+    code.
+    """
     if not re.fullmatch("[0-9a-f]{32}", digest):
         return None
     for destination in sorted(destinations, key=bool):
-        words = _python_command(destination, options, _RUN_INSTALLED, _PRINT_TAGS, options.into or "", digest, class_name)
+        words = _python_command(
+            destination,
+            options,
+            _RUN_INSTALLED,
+            _PRINT_TAGS,
+            options.into or "",
+            digest,
+            class_name,
+        )
         with contextlib.suppress(OSError, subprocess.SubprocessError, ValueError, IndexError):
-            result = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PRINT_TAGS_S, check=True)
+            result = subprocess.run(
+                words,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                timeout=_PRINT_TAGS_S,
+                check=True,
+            )
             return dict(json.loads(result.stdout.splitlines()[-1]))
     return None
 
 
-def _python_command(destination: str | None, options: Options, program: str, *arguments: str) -> list[str]:
-    words = [options.python or ("python3" if destination else sys.executable), "-I", "-u", "-W", "ignore", "-c", program, *arguments]
+def _python_command(
+    destination: str | None, options: Options, program: str, *arguments: str
+) -> list[str]:
+    words = [
+        options.python or ("python3" if destination else sys.executable),
+        "-I",
+        "-u",
+        "-W",
+        "ignore",
+        "-c",
+        program,
+        *arguments,
+    ]
     words[:0] = ["sudo", "-n", "--"] if options.sudo else []
     if destination is None:
         return words
@@ -120,7 +172,11 @@ def _python_command(destination: str | None, options: Options, program: str, *ar
 def write_archive(archive: Path, code: Code, wheels: Path | None) -> None:
     files = {f"code/{name}": code.folder / name for name in code.files()}
     files |= {f"tool/{name.as_posix()}": file for name, file in runtime_files().items()}
-    files |= {f"wheels/{file.name}": file for file in wheels.iterdir() if file.is_file()} if wheels else {}
+    files |= (
+        {f"wheels/{file.name}": file for file in wheels.iterdir() if file.is_file()}
+        if wheels
+        else {}
+    )
     with tarfile.open(archive, "w:gz", compresslevel=1) as packed:
         for name, file in files.items():
             content, entry = file.read_bytes(), tarfile.TarInfo(name)
@@ -129,10 +185,17 @@ def write_archive(archive: Path, code: Code, wheels: Path | None) -> None:
 
 
 def run(words: list[str], archive: Path, show: Callable[[str], None]) -> str | None:
-    """Runs a command of `command`, and shows its output as it arrives. Returns the reason if it fails."""
+    """Runs a command of `command`, and shows its output as it arrives. Returns the reason if it
+    fails.
+    """
     last: collections.deque[str] = collections.deque(maxlen=1)
     try:
-        with archive.open("rb") as source, subprocess.Popen(words, stdin=source, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as child:
+        with (
+            archive.open("rb") as source,
+            subprocess.Popen(
+                words, stdin=source, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+            ) as child,
+        ):
             assert child.stdout
             for raw in child.stdout:
                 if line := "".join(filter(str.isprintable, raw.decode(errors="replace"))).strip():

@@ -1,7 +1,8 @@
-"""The process of one driver: `python -m labkeeper.driver._runtime CODE`, with the port as its standard input.
+"""The process of one driver: `python -m labkeeper.driver._runtime CODE`, with the port as its
+standard input.
 
-The main thread calls the class's methods. A second thread receives from the node and extends the lease timer, so it must never block on
-anything else. A third thread sends pushes and heartbeats.
+The main thread calls the class's methods. A second thread receives from the node and extends the
+lease timer, so it must never block on anything else. A third thread sends pushes and heartbeats.
 """
 
 from __future__ import annotations
@@ -34,7 +35,15 @@ from ._guard import Guard, has_link
 from ._interrupts import Interrupted, Interrupts
 from ._link import DeviceError, Link, WriteRefused, require_method_thread
 from ._long_setters import LongSetters
-from ._port import PROTOCOL, TRACEBACK_CHARS_MAX, ConfigError, Port, failure, printable, to_exception
+from ._port import (
+    PROTOCOL,
+    TRACEBACK_CHARS_MAX,
+    ConfigError,
+    Port,
+    failure,
+    printable,
+    to_exception,
+)
 from ._pushes import Batch, Columns, Pushes
 from ._transactions import Transactions
 from ._transports import TRANSPORTS, Transport
@@ -42,12 +51,23 @@ from ._transports import TRANSPORTS, Transport
 if TYPE_CHECKING:
     from ._timer import KillTimer
 
-# Twice the heartbeat rate that the protocol requires. `driver check` uses the gaps between heartbeats to measure how long the GIL is held.
+# Twice the heartbeat rate that the protocol requires. `driver check` uses the gaps between
+# heartbeats to measure how long the GIL is held.
 ALIVE_EVERY_S = 0.5
-# How long a stopping process sends its waiting samples. The devices of a shared link close in turn, and have 2 s in total.
+# How long a stopping process sends its waiting samples. The devices of a shared link close in turn,
+# and have 2 s in total.
 LAST_PUSHES_S = 0.2
 # The requests that a safe value may interrupt. It needs the others, such as `open`, to finish.
-INTERRUPTIBLE = {"read", "probe", "write", "run", "action", "handle_event", "handle_restricted_event", "resume_setter"}
+INTERRUPTIBLE = {
+    "read",
+    "probe",
+    "write",
+    "run",
+    "action",
+    "handle_event",
+    "handle_restricted_event",
+    "resume_setter",
+}
 # The responses of a gate to a connection that does not begin with a claim.
 GATE_REFUSALS = (b"BAD not a ", b"BAD no claim")
 GATE_REMEDY = 'give the device fence = { gate = "HOST:PORT" }, or pass --gate to `driver run`'
@@ -71,7 +91,9 @@ def kill_process_group() -> NoReturn:
 
 
 class NodeLink(Link):
-    """A link whose connection belongs to the node. The node sends the bytes only while it is allowed to."""
+    """A link whose connection belongs to the node. The node sends the bytes only while it is
+    allowed to.
+    """
 
     def __init__(self, runtime: Runtime, timeout_ms: int) -> None:
         super().__init__()
@@ -94,7 +116,10 @@ class NodeLink(Link):
         if response.HasField("failure"):
             self._failure = to_exception(response.failure)
             if not self._receipts and isinstance(self._failure, ConnectionError):
-                self._failure = ConnectionError(f"{self._failure}, and nothing was ever received; if the address is a gate, {GATE_REMEDY}")
+                self._failure = ConnectionError(
+                    f"{self._failure}, and nothing was ever received; if the address is a gate, "
+                    f"{GATE_REMEDY}"
+                )
             raise self._failure
         if not self._receipts and response.received.startswith(GATE_REFUSALS):
             self._failure = ConnectionError(f"the address is a gate; {GATE_REMEDY}")
@@ -109,9 +134,14 @@ class Runtime:
         self._port, self._folder = port, folder
         self._driver = Driver()
         self._is_open = False
-        self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event)
+        self._actions, self._events = (
+            Actions(self._driver),
+            Events(self._driver, self._announce_event),
+        )
         self._guard, self._getters = Guard(), Getters(self._driver, self._report_doubt)
-        self._long_setters = LongSetters(Driver, self._guard, self.interrupts, self._announce_event, self._report_unfinished)
+        self._long_setters = LongSetters(
+            Driver, self._guard, self.interrupts, self._announce_event, self._report_unfinished
+        )
         self._transport: Transport | None = None
         self._follows_other_device = False
         self._permissions: queue.SimpleQueue[Any] = queue.SimpleQueue()
@@ -123,7 +153,9 @@ class Runtime:
         self._until, self._timer_lock = 0, threading.Lock()
 
     def run(self) -> NoReturn:
-        threading.excepthook = lambda hook: self._on_thread_failed(hook.exc_value or hook.exc_type())
+        threading.excepthook = lambda hook: self._on_thread_failed(
+            hook.exc_value or hook.exc_type()
+        )
         for target in (self._listen, self._send_pushes):
             threading.Thread(target=target, daemon=True).start()
         try:
@@ -153,8 +185,12 @@ class Runtime:
 
     def _on_thread_failed(self, error: BaseException) -> None:
         if isinstance(error, WriteRefused):
-            # A new process would be refused again, and might never deliver the reading that the interlock is waiting for.
-            print(f"a thread has ended, and the driver will restart when its write is allowed: {error}")
+            # A new process would be refused again, and might never deliver the reading that the
+            # interlock is waiting for.
+            print(
+                "a thread has ended, and the driver will restart when its write is allowed: "
+                f"{error}"
+            )
             self._guard.wait_until_allowed()
         self._crash(error)
 
@@ -163,7 +199,12 @@ class Runtime:
             report = traceback.TracebackException.from_exception(error)
             report.stack[:] = [frame for frame in report.stack if frame.filename != __file__]
             self.send(
-                ended=printable(f"{type(error).__name__}: {str(error)[:500]}\n{''.join(report.format())[-TRACEBACK_CHARS_MAX:]}".rstrip())
+                ended=printable(
+                    (
+                        f"{type(error).__name__}: "
+                        f"{str(error)[:500]}\n{''.join(report.format())[-TRACEBACK_CHARS_MAX:]}"
+                    ).rstrip()
+                )
             )
         finally:
             kill_process_group()
@@ -222,12 +263,16 @@ class Runtime:
     def _send_pushes(self) -> None:
         while True:
             with self._push_condition:
-                self._push_condition.wait_for(lambda: self._has_new_event or self._pushes.is_ready(), ALIVE_EVERY_S)
+                self._push_condition.wait_for(
+                    lambda: self._has_new_event or self._pushes.is_ready(), ALIVE_EVERY_S
+                )
                 self._has_new_event = False
             self._send_batch(self._pushes.take)
 
     def _send_last_pushes(self) -> None:
-        """Sends the waiting samples, or at least their number. The node ends the process as soon as it has the last response."""
+        """Sends the waiting samples, or at least their number. The node ends the process as soon as
+        it has the last response.
+        """
         until = time.monotonic() + LAST_PUSHES_S
         while self._pushes.is_ready() and time.monotonic() < until:
             self._send_batch(self._pushes.take)
@@ -241,7 +286,8 @@ class Runtime:
 
     def _push_message(self, batch: Batch) -> dict[str, Any]:
         blocks = [
-            {"times_s": times, "columns": [_column_to_wire(*column) for column in columns.items()]} for times, columns in batch.blocks
+            {"times_s": times, "columns": [_column_to_wire(*column) for column in columns.items()]}
+            for times, columns in batch.blocks
         ]
         return {
             "samples": [{"tag": name, "value": to_wire(value)} for name, value in batch.samples],
@@ -262,14 +308,27 @@ class Runtime:
             self._report_doubt()
             if kind == "action":
                 return {"action": {"interrupted": str(interrupted)}}
-            # A `DeviceError` keeps the link open. From a setter, it would mean that nothing was done.
-            return {"failure": failure((OSError if kind in ("write", "run") else DeviceError)(str(interrupted)))}
+            # A `DeviceError` keeps the link open. From a setter, it would mean that nothing was
+            # done.
+            return {
+                "failure": failure(
+                    (OSError if kind in ("write", "run") else DeviceError)(str(interrupted))
+                )
+            }
 
     def _handle(self, request: Any) -> dict[str, Any]:
-        expected: tuple[type[Exception], ...] = (OSError, DeviceError, ConfigError, *self._driver.expected)
+        expected: tuple[type[Exception], ...] = (
+            OSError,
+            DeviceError,
+            ConfigError,
+            *self._driver.expected,
+        )
         if isinstance(self._driver.link, Link):
             kind = request.WhichOneof("kind")
-            self._driver.link._begin_request(is_first_send=kind in ("read", "probe", "write", "resume_setter"), is_open=kind == "open")
+            self._driver.link._begin_request(
+                is_first_send=kind in ("read", "probe", "write", "resume_setter"),
+                is_open=kind == "open",
+            )
             if self._follows_other_device:
                 self._follows_other_device = False
                 self._driver.link._discard_input()
@@ -292,7 +351,13 @@ class Runtime:
                 case "subscribe":
                     self._events.subscribe(request.subscribe, vars(self._driver)["_hello"])
                 case "change":
-                    return {"done": to_wire(self._events.simulate(request.change.tag, from_value(request.change.value)))}
+                    return {
+                        "done": to_wire(
+                            self._events.simulate(
+                                request.change.tag, from_value(request.change.value)
+                            )
+                        )
+                    }
                 case "handle_event" | "handle_restricted_event":
                     _check_not_late(request.begin_by)
                     self._events.handle_next(request.handle_restricted_event)
@@ -304,8 +369,12 @@ class Runtime:
                         with link_failure_as_cause(self._driver.link):
                             self._driver.open()
                         self._is_open = True
-                        self._actions.stop()  # An action that an error has interrupted can run its cleanup only over an open link.
-                        self._long_setters.end_all("the connection to the instrument was opened again after an error")
+                        # An action that an error has interrupted can run its cleanup only over an
+                        # open link.
+                        self._actions.stop()
+                        self._long_setters.end_all(
+                            "the connection to the instrument was opened again after an error"
+                        )
                 case "close":
                     was_open, self._is_open = self._is_open, False
                     if request.close:
@@ -320,7 +389,10 @@ class Runtime:
                     if self._transport:
                         self._transport.disconnect()
                 case _:
-                    raise ConfigError("this runtime does not know the node's request; reinstall the driver with the node's version")
+                    raise ConfigError(
+                        "this runtime does not know the node's request; reinstall the driver with "
+                        "the node's version"
+                    )
         except Exception as error:
             if not isinstance(error, expected) and not is_visa_error(error):
                 raise
@@ -329,19 +401,25 @@ class Runtime:
 
     def _hello(self, hello: Any) -> int:
         if hello.protocol - PROTOCOL not in (0, 1):
-            raise ConfigError(f"the node speaks protocol {hello.protocol}, its runtime {PROTOCOL}; install it with the node's version")
+            raise ConfigError(
+                f"the node speaks protocol {hello.protocol}, its runtime {PROTOCOL}; install it "
+                "with the node's version"
+            )
         replace_sleep()
         cls = Code(self._folder).load(hello.class_name)
         if is_program(cls) != (hello.link == "none"):
             raise ConfigError(
-                f'{cls.__name__} is {"a" if is_program(cls) else "not a"} Program; link = "none" is required for programs only'
+                f'{cls.__name__} is {"a" if is_program(cls) else "not a"} Program; link = "none" '
+                "is required for programs only"
             )
         settings = {key: from_value(value) for key, value in hello.settings.items()}
         check_settings(cls, settings)
         self._members, self._setters = members(cls), setters(cls)
         if hello.has_guard:
             self._guard = Guard(self._ask, hello.link)
-        self._long_setters = LongSetters(cls, self._guard, self.interrupts, self._announce_event, self._report_unfinished)
+        self._long_setters = LongSetters(
+            cls, self._guard, self.interrupts, self._announce_event, self._report_unfinished
+        )
         self._long_setters.device_timeout = hello.timeout_ms / 1000 or 1.0
         if hello.has_guard:
             self._guard.install(cls)
@@ -350,10 +428,17 @@ class Runtime:
         self._getters = Getters(self._driver, self._report_doubt)
         with self._push_condition:
             self._pushes.start(hello.extra_credit)
-        vars(self._driver).update(_push=self._push, _push_timed_columns=self._push_block, _hello=hello)
-        self._actions, self._events = Actions(self._driver), Events(self._driver, self._announce_event, self._guard)
+        vars(self._driver).update(
+            _push=self._push, _push_timed_columns=self._push_block, _hello=hello
+        )
+        self._actions, self._events = (
+            Actions(self._driver),
+            Events(self._driver, self._announce_event, self._guard),
+        )
         self._transactions = Transactions(self._driver, self._ask, hello.timeout_ms / 1e3)
-        vars(self._driver).update(_subscription_error=self._events.problem, _transactions=self._transactions)
+        vars(self._driver).update(
+            _subscription_error=self._events.problem, _transactions=self._transactions
+        )
         vars(self._driver).update(_long_setters=self._long_setters)
         self._provide_link(hello)
         return PROTOCOL
@@ -365,7 +450,12 @@ class Runtime:
             self._driver.link._use_gpib(address.options.get("gpib"), hello.timeout_ms)
         elif transport := TRANSPORTS.get(hello.link):
             # Only a bench has no guard. No node gives it turns on the link.
-            self._transport = transport(address, hello.timeout_ms, is_exclusive=not hello.has_guard, retransmit_ms=hello.retransmit_ms)
+            self._transport = transport(
+                address,
+                hello.timeout_ms,
+                is_exclusive=not hello.has_guard,
+                retransmit_ms=hello.retransmit_ms,
+            )
             self._driver.link = self._transport
 
     def _resume_setter(self) -> bool:
@@ -395,7 +485,9 @@ class Runtime:
     def _read(self, name: str) -> Any:
         member, attribute = self._members[name], getattr(self._driver, name)
         self._long_setters.report_if_unfinished(name)
-        with self._getters.calling(name, may_reopen=not self._actions.is_running and not self._long_setters.is_running):
+        with self._getters.calling(
+            name, may_reopen=not self._actions.is_running and not self._long_setters.is_running
+        ):
             value = attribute if isinstance(member, Kept) else attribute()
             if member.element is None:
                 return to_wire(member.plain(value))
@@ -407,7 +499,11 @@ class Runtime:
         """Calls a getter, and returns whether the instrument was seen to respond."""
         link = self._driver.link if has_link(self._driver) else Link()
         receipts, reads, value = link._receipts, set[str](), None
-        with contextlib.suppress(DeviceError), self._getters.calling(name, may_reopen=False), noting_reads(reads):
+        with (
+            contextlib.suppress(DeviceError),
+            self._getters.calling(name, may_reopen=False),
+            noting_reads(reads),
+        ):
             value = getattr(self._driver, name)()
         if has_link(self._driver):
             link._discard_late_responses()
@@ -420,7 +516,10 @@ class Runtime:
         try:
             return member._typed(member.plain(from_value(write.value)))
         except TypeError:
-            raise DeviceError(f"{write.tag} takes {member.kind.__name__}; update its type with `labkeeper driver tags`") from None
+            raise DeviceError(
+                f"{write.tag} takes {member.kind.__name__}; update its type with `labkeeper driver "
+                "tags`"
+            ) from None
 
     def _write(self, write: Any, begin_by: int) -> None:
         member, value = self._members[write.tag], self._value(write)
@@ -445,7 +544,9 @@ class Runtime:
 
     def _run_step(self, request: Any) -> dict[str, str]:
         if request.step != request.START:
-            return self._actions.resume() if request.step == request.RESUME else self._actions.stop()
+            return (
+                self._actions.resume() if request.step == request.RESUME else self._actions.stop()
+            )
         member = self._members[request.write.tag]
         assert isinstance(member, Action)
         # With named arguments, the value is only the default that the node has filled in.
@@ -459,13 +560,16 @@ def _check_not_late(begin_by: int) -> None:
 
 
 def take_port() -> Port:
-    """Moves the port away from `print` and `input`: a socket to descriptor 3, or a host's two pipes to descriptors 3 and 4."""
+    """Moves the port away from `print` and `input`: a socket to descriptor 3, or a host's two pipes
+    to descriptors 3 and 4.
+    """
     input_fd = os.dup(0)
     output_fd = input_fd if stat.S_ISSOCK(os.fstat(0).st_mode) else os.dup(1)
     with open(os.devnull) as devnull:
         os.dup2(devnull.fileno(), 0)
     os.dup2(2, 1)
-    # Standard output has the encoding of a pipe, and raises for a character that this lacks. Standard error escapes it.
+    # Standard output has the encoding of a pipe, and raises for a character that this lacks.
+    # Standard error escapes it.
     sys.stdout = sys.stderr
     return Port(open(input_fd, "rb"), open(output_fd, "wb", closefd=False))
 

@@ -1,4 +1,6 @@
-"""A site in memory, with a clock that never waits, for the program bench. It answers the real client's calls, one method for each."""
+"""A site in memory, with a clock that never waits, for the program bench. It answers the real
+client's calls, one method for each.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,9 @@ class Write:
 
 
 class Simulation:
-    """The simulated devices. A function in `run_program(tags=...)` gets this object, and returns its tag's current value."""
+    """The simulated devices. A function in `run_program(tags=...)` gets this object, and returns
+    its tag's current value.
+    """
 
     def __init__(self, tags: Mapping[str, Value | Callable[[Simulation], Value]]) -> None:
         self.time = 0.0
@@ -57,7 +61,8 @@ class Simulation:
         return self._latest.get(tag)
 
     def value(self, tag: str) -> Value:
-        """Returns a tag's value. Without an entry in `tags`, that is the last setpoint of the tag, else of its device, else 0.
+        """Returns a tag's value. Without an entry in `tags`, that is the last setpoint of the tag,
+        else of its device, else 0.
 
         Args:
             tag: "SEGMENT/DEVICE/TAG".
@@ -84,7 +89,9 @@ class Simulation:
 
 
 class SimulatedSite:
-    """The replicated state that a program uses: commands, its own kept tags, and its run journal. Every command is verified at once."""
+    """The replicated state that a program uses: commands, its own kept tags, and its run journal.
+    Every command is verified at once.
+    """
 
     def __init__(self, simulation: Simulation) -> None:
         self.simulation = simulation
@@ -100,7 +107,11 @@ class SimulatedSite:
         return START_UNIX_S * 10**9 + round(self.simulation.time * 1e9)
 
     def set_own_tag(self, name: str, value: Value) -> None:
-        self.SetSetpoint(pb.SetSetpointRequest(id=str(uuid.uuid4()), tag=f"{DEVICE}/{name}", value=to_value(value)))
+        self.SetSetpoint(
+            pb.SetSetpointRequest(
+                id=str(uuid.uuid4()), tag=f"{DEVICE}/{name}", value=to_value(value)
+            )
+        )
 
     def GetClusterStatus(self, _: Message) -> Message:
         return pb.GetClusterStatusResponse(initialised=True, site_id="bench", leader="bench")
@@ -109,8 +120,17 @@ class SimulatedSite:
         return pb.GetSiteResponse()
 
     def GetTags(self, request: Message) -> Message:
-        known = {*self.own_tags, *self.simulation._tags, *(write.tag for write in self.simulation._latest.values())}
-        tags = {tag for glob in request.selectors for tag in (known if is_glob(glob) else [glob]) if fnmatchcase(tag, glob)}
+        known = {
+            *self.own_tags,
+            *self.simulation._tags,
+            *(write.tag for write in self.simulation._latest.values()),
+        }
+        tags = {
+            tag
+            for glob in request.selectors
+            for tag in (known if is_glob(glob) else [glob])
+            if fnmatchcase(tag, glob)
+        }
         return pb.GetTagsResponse(tags=[self._reading(tag) for tag in sorted(tags)])
 
     def MeasureTags(self, request: Message) -> Message:
@@ -118,16 +138,29 @@ class SimulatedSite:
 
     def _reading(self, tag: str) -> dict[str, Any]:
         value = self.own_tags[tag]() if tag in self.own_tags else self.simulation.value(tag)
-        sample = {"time_unix_ns": self.now_ns(), "quality": "QUALITY_GOOD", "value": None if value is None else to_value(value)}
+        sample = {
+            "time_unix_ns": self.now_ns(),
+            "quality": "QUALITY_GOOD",
+            "value": None if value is None else to_value(value),
+        }
         command = self.setpoints.get(tag)
-        setpoint = command and {"value": command.value, "revision": command.revision, "state": command.state, "command_id": command.id}
+        setpoint = command and {
+            "value": command.value,
+            "revision": command.revision,
+            "state": command.state,
+            "command_id": command.id,
+        }
         return {"tag": tag, "sample": sample, "setpoint": setpoint}
 
     def SetSetpoint(self, request: Message) -> Message:
-        return pb.SetSetpointResponse(command=self._command(request.id) or self._execute(request, is_setpoint=True))
+        return pb.SetSetpointResponse(
+            command=self._command(request.id) or self._execute(request, is_setpoint=True)
+        )
 
     def RunAction(self, request: Message) -> Message:
-        return pb.RunActionResponse(command=self._command(request.id) or self._execute(request, is_setpoint=False))
+        return pb.RunActionResponse(
+            command=self._command(request.id) or self._execute(request, is_setpoint=False)
+        )
 
     def GetCommand(self, request: Message) -> Message:
         if (command := self._command(request.id)) is None:
@@ -139,11 +172,22 @@ class SimulatedSite:
         return command if self.simulation.time - time <= _RETENTION_S else None
 
     def _execute(self, request: Message, *, is_setpoint: bool) -> Message:
-        steps = [{"state": f"COMMAND_STATE_{state}", "time_unix_ns": self.now_ns()} for state in ("COMMITTED", "VERIFIED")]
-        command = pb.Command(id=request.id, tag=request.tag, value=request.value, state="COMMAND_STATE_VERIFIED", steps=steps)
+        steps = [
+            {"state": f"COMMAND_STATE_{state}", "time_unix_ns": self.now_ns()}
+            for state in ("COMMITTED", "VERIFIED")
+        ]
+        command = pb.Command(
+            id=request.id,
+            tag=request.tag,
+            value=request.value,
+            state="COMMAND_STATE_VERIFIED",
+            steps=steps,
+        )
         self._commands[request.id] = self.simulation.time, command
         if is_setpoint:
-            command.revision = 1 + (self.setpoints[request.tag].revision if request.tag in self.setpoints else 0)
+            command.revision = 1 + (
+                self.setpoints[request.tag].revision if request.tag in self.setpoints else 0
+            )
             self.setpoints[request.tag] = command
         if not request.tag.startswith(f"{DEVICE}/"):
             self.simulation._write(request.tag, from_value(request.value), is_setpoint=is_setpoint)
@@ -169,15 +213,24 @@ class SimulatedSite:
             return pb.ReadRunRowsResponse()
         last = self.appends[-1]
         row_count = last.first_row + len(last.columns[0].lengths)
-        return pb.ReadRunRowsResponse(columns=last.columns, row_count=row_count, attempt=last.attempt, position=last.position)
+        return pb.ReadRunRowsResponse(
+            columns=last.columns, row_count=row_count, attempt=last.attempt, position=last.position
+        )
 
     def rows(self) -> list[dict[str, Any]]:
         """Returns the rows as plain values, without their automatic times."""
         rows: list[dict[str, Any]] = []
         for request in self.appends:
-            columns = {each.name: to_plain_values(each) for each in request.columns if (each.name, each.element) != ("time", "time")}
+            columns = {
+                each.name: to_plain_values(each)
+                for each in request.columns
+                if (each.name, each.element) != ("time", "time")
+            }
             count = len(request.columns[0].lengths)
-            rows += [{name: values[row] for name, values in columns.items() if values[row] is not None} for row in range(count)]
+            rows += [
+                {name: values[row] for name, values in columns.items() if values[row] is not None}
+                for row in range(count)
+            ]
         return rows
 
     def AppendRun(self, request: Message) -> Message:
@@ -189,11 +242,16 @@ class SimulatedSite:
         if request.HasField("step") and not run.HasField("end"):
             is_new = step.number == len(run.steps)
             stored = run.steps.add(started_unix_ns=now) if is_new else run.steps[step.number]
-            if is_new or (step.repeats, step.state != "running") > (stored.repeats, stored.state != "running"):
+            if is_new or (step.repeats, step.state != "running") > (
+                stored.repeats,
+                stored.state != "running",
+            ):
                 step.started_unix_ns = stored.started_unix_ns
                 if step.HasField("wait_ms"):
                     step.deadline_unix_ns = (
-                        now + step.wait_ms * 10**6 if is_new or step.repeats > stored.repeats else stored.deadline_unix_ns
+                        now + step.wait_ms * 10**6
+                        if is_new or step.repeats > stored.repeats
+                        else stored.deadline_unix_ns
                     )
                 stored.CopyFrom(step)
         if request.HasField("end") and not run.HasField("end"):

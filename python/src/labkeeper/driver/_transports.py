@@ -1,6 +1,8 @@
-"""The links that the runtime opens for a driver: a serial port through pyserial, and a VISA resource through PyVISA.
+"""The links that the runtime opens for a driver: a serial port through pyserial, and a VISA
+resource through PyVISA.
 
-The link object lasts as long as the process, so it keeps its terminators. Its connection lasts from before `open()` until after `close()`.
+The link object lasts as long as the process, so it keeps its terminators. Its connection lasts from
+before `open()` until after `close()`.
 """
 
 from __future__ import annotations
@@ -24,9 +26,11 @@ from ._twin import host_port
 CHUNK_BYTES = 1 << 16
 # How long a VISA socket is given to deliver bytes that have already arrived.
 AVAILABLE_MS = 2
-# The most chunks that are discarded before a query, 1 MiB in total. An instrument that has sent more is assumed to send continuously.
+# The most chunks that are discarded before a query, 1 MiB in total. An instrument that has sent
+# more is assumed to send continuously.
 STALE_CHUNKS_MAX = 16
-# The claim of `labkeeper device probe`. Its own segment name leaves the stored epoch of the device's owners unchanged.
+# The claim of `labkeeper device probe`. Its own segment name leaves the stored epoch of the
+# device's owners unchanged.
 GATE_CLAIM = b"LABKEEPER-GATE/1 segment=device-probe epoch=1 node=probe\n"
 # A gate needs up to a second to read a claim, and another to reach its device.
 GATE_S = 3.0
@@ -43,7 +47,10 @@ def open_socket(address: str, timeout: float, *, gate: bool = False) -> socket.s
             with stream.makefile("rb", buffering=0) as reader:
                 response = reader.readline(512)
             if response != b"OK\n":
-                raise ConnectionError(f"the gate at {address} has refused the connection: {response.decode('latin-1').strip()!r}")
+                raise ConnectionError(
+                    f"the gate at {address} has refused the connection: "
+                    f"{response.decode('latin-1').strip()!r}"
+                )
             stream.settimeout(timeout)
     except OSError:
         stream.close()
@@ -52,11 +59,25 @@ def open_socket(address: str, timeout: float, *, gate: bool = False) -> socket.s
 
 
 class Transport(Link):
-    """With `is_exclusive`, a serial port is refused while a node's driver has it. `retransmit_ms` limits the life of unsent TCP data."""
+    """With `is_exclusive`, a serial port is refused while a node's driver has it. `retransmit_ms`
+    limits the life of unsent TCP data.
+    """
 
-    def __init__(self, address: Address, timeout_ms: int, *, is_exclusive: bool = True, retransmit_ms: int = 0) -> None:
+    def __init__(
+        self,
+        address: Address,
+        timeout_ms: int,
+        *,
+        is_exclusive: bool = True,
+        retransmit_ms: int = 0,
+    ) -> None:
         super().__init__()
-        self._address, self._timeout_ms, self._is_exclusive, self._retransmit_ms = address, timeout_ms, is_exclusive, retransmit_ms
+        self._address, self._timeout_ms, self._is_exclusive, self._retransmit_ms = (
+            address,
+            timeout_ms,
+            is_exclusive,
+            retransmit_ms,
+        )
         self._connection: Any = None
         self._cleanup = contextlib.ExitStack()
         self._use_gpib(address.options.get("gpib"), timeout_ms)
@@ -106,30 +127,47 @@ class Transport(Link):
 
     @contextlib.contextmanager
     def _as_os_error(self, context: str = "") -> Iterator[None]:
-        """The libraries also report failures with `ValueError`, `termios.error` and plain `Exception`."""
+        """The libraries also report failures with `ValueError`, `termios.error` and plain
+        `Exception`.
+        """
         try:
             yield
         except ConfigError:
             raise
         except Exception as error:
             if isinstance(error, TimeoutError) or is_visa_timeout(error):
-                raise TimeoutError(f"{self._address.target}: {context}the instrument did not respond in time") from error
-            raise OSError(f"{self._address.target}: {context}{' '.join(str(error).split())}") from error
+                raise TimeoutError(
+                    f"{self._address.target}: {context}the instrument did not respond in time"
+                ) from error
+            raise OSError(
+                f"{self._address.target}: {context}{' '.join(str(error).split())}"
+            ) from error
 
     def _import(self, module: str, package: str) -> Any:
         try:
             return importlib.import_module(module)
         except ImportError:
-            raise ConfigError(f"{self._address} needs {package}; add it to the driver's dependencies, and install them") from None
+            raise ConfigError(
+                f"{self._address} needs {package}; add it to the driver's dependencies, and "
+                "install them"
+            ) from None
 
     def _line_settings(self) -> tuple[int, int, str, int, str]:
         """Returns the baud rate, the data bits, the parity, the stop bits and the flow control."""
         options = self._address.options
         data_bits, parity, stop_bits = list(options.get("format", "8N1"))
-        return int(options.get("baud", 9600)), int(data_bits), parity, int(stop_bits), options.get("flow", "none")
+        return (
+            int(options.get("baud", 9600)),
+            int(data_bits),
+            parity,
+            int(stop_bits),
+            options.get("flow", "none"),
+        )
 
     def _lock_port(self, path: str) -> None:
-        """Locks the port before a library changes its settings. Devices that share it take turns, so they share the lock."""
+        """Locks the port before a library changes its settings. Devices that share it take turns,
+        so they share the lock.
+        """
         if sys.platform == "win32" or not path.startswith("/"):
             return
         import fcntl
@@ -138,14 +176,23 @@ class Transport(Link):
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_NOCTTY | os.O_NONBLOCK)
             self._cleanup.callback(os.close, descriptor)
-            fcntl.flock(descriptor, fcntl.LOCK_NB | (fcntl.LOCK_EX if self._is_exclusive else fcntl.LOCK_SH))
+            fcntl.flock(
+                descriptor, fcntl.LOCK_NB | (fcntl.LOCK_EX if self._is_exclusive else fcntl.LOCK_SH)
+            )
             attributes = termios.tcgetattr(descriptor)
         except FileNotFoundError:
-            raise OSError("there is no such port; check the cable, and see /dev/serial/by-id") from None
+            raise OSError(
+                "there is no such port; check the cable, and see /dev/serial/by-id"
+            ) from None
         except PermissionError:
-            raise OSError("permission denied; add the driver's user to the port's group, which is usually dialout") from None
+            raise OSError(
+                "permission denied; add the driver's user to the port's group, which is usually "
+                "dialout"
+            ) from None
         except BlockingIOError:
-            raise OSError("a node, a gate or another program is using it; stop that first") from None
+            raise OSError(
+                "a node, a gate or another program is using it; stop that first"
+            ) from None
         except termios.error:
             raise OSError("it is not a serial port") from None
         # Closing the port would otherwise drop DTR, which restarts some instruments.
@@ -153,7 +200,9 @@ class Transport(Link):
         termios.tcsetattr(descriptor, termios.TCSANOW, attributes)
 
     def _load_library(self) -> None:
-        """This can take seconds, so it is part of the process's start, and does not count against the timeout of `open()`."""
+        """This can take seconds, so it is part of the process's start, and does not count against
+        the timeout of `open()`.
+        """
 
     def _open(self) -> Any:
         raise NotImplementedError
@@ -172,7 +221,9 @@ class SocketTransport(Transport):
     is_gate = False
 
     def _open(self) -> Any:
-        return self._cleanup.enter_context(open_socket(self._address.target, self._timeout_ms / 1000, gate=self.is_gate))
+        return self._cleanup.enter_context(
+            open_socket(self._address.target, self._timeout_ms / 1000, gate=self.is_gate)
+        )
 
     def _write(self, data: bytes, *, afresh: bool) -> None:
         self._connection.sendall(data)
@@ -195,21 +246,26 @@ class SerialTransport(Transport):
         # pyserial has no write timeout for RFC 2217.
         write_timeout = None if self._address.target.startswith("rfc2217:") else timeout
         flows = {"rtscts": flow == "rtscts", "xonxoff": flow == "xonxoff"}
-        # pyserial always waits 5 s for a serial server, which would delay the takeover after a pulled cable.
+        # pyserial always waits 5 s for a serial server, which would delay the takeover after a
+        # pulled cable.
         with handshake_timeout(timeout):
-            port = self._serial.serial_for_url(self._address.target, *line, timeout=timeout, write_timeout=write_timeout, **flows)
+            port = self._serial.serial_for_url(
+                self._address.target, *line, timeout=timeout, write_timeout=write_timeout, **flows
+            )
         self._cleanup.callback(port.close)
         return port
 
     def _write(self, data: bytes, *, afresh: bool) -> None:
         # For RFC 2217, a reset of the input takes a round trip.
         if afresh and self._connection.in_waiting:
-            self._connection.read(1)  # This raises at the end of a connection, where a reset would never return.
+            # This raises at the end of a connection, where a reset would never return.
+            self._connection.read(1)
             self._connection.reset_input_buffer()
         try:
             self._connection.write(data)
         except OSError:
-            # Flow control may be holding the bytes back. They must not reach the instrument after their command has failed.
+            # Flow control may be holding the bytes back. They must not reach the instrument after
+            # their command has failed.
             self._connection.reset_output_buffer()
             raise
 
@@ -220,14 +276,19 @@ class SerialTransport(Transport):
 
 
 class VisaTransport(Transport):
-    """A socket and a serial port carry a stream. GPIB, USB, VXI-11 and HiSLIP carry messages, which wait in the instrument."""
+    """A socket and a serial port carry a stream. GPIB, USB, VXI-11 and HiSLIP carry messages, which
+    wait in the instrument.
+    """
 
     def _load_library(self) -> None:
         self._pyvisa = self._import("pyvisa", "pyvisa and pyvisa-py")
         try:
             self._manager = self._pyvisa.ResourceManager(self._address.options.get("backend", ""))
         except (ValueError, OSError) as error:
-            raise ConfigError(f"{self._address} needs a VISA library; add pyvisa-py to the driver's dependencies ({error})") from None
+            raise ConfigError(
+                f"{self._address} needs a VISA library; add pyvisa-py to the driver's dependencies "
+                f"({error})"
+            ) from None
 
     def _open(self) -> Any:
         pyvisa, target, constants = self._pyvisa, self._address.target, self._pyvisa.constants
@@ -236,19 +297,29 @@ class VisaTransport(Transport):
         resource = self._manager.open_resource(target, open_timeout=self._timeout_ms)
         self._cleanup.callback(resource.close)
         if not isinstance(resource, pyvisa.resources.MessageBasedResource):
-            raise ConfigError(f"{target} is not a VISA address of an instrument; write it like GPIB0::24::INSTR")
+            raise ConfigError(
+                f"{target} is not a VISA address of an instrument; write it like GPIB0::24::INSTR"
+            )
         self._is_serial = isinstance(resource, pyvisa.resources.SerialInstrument)
         self._holds_responses = not self._is_serial and resource.resource_class != "SOCKET"
         if self._is_serial:
             resource.baud_rate, resource.data_bits, parity, stop_bits, flow = self._line_settings()
             resource.parity = constants.Parity[{"N": "none", "E": "even", "O": "odd"}[parity]]
-            resource.stop_bits = constants.StopBits.one if stop_bits == 1 else constants.StopBits.two
-            resource.flow_control = constants.ControlFlow[{"none": "none", "rtscts": "rts_cts", "xonxoff": "xon_xoff"}[flow]]
+            resource.stop_bits = (
+                constants.StopBits.one if stop_bits == 1 else constants.StopBits.two
+            )
+            resource.flow_control = constants.ControlFlow[
+                {"none": "none", "rtscts": "rts_cts", "xonxoff": "xon_xoff"}[flow]
+            ]
             resource.end_input = constants.SerialTermination.none
         elif self._address.options.keys() & {"baud", "format", "flow"}:
-            raise ConfigError(f"{target} is not a serial port; remove baud, format and flow from the link")
+            raise ConfigError(
+                f"{target} is not a serial port; remove baud, format and flow from the link"
+            )
         elif not self._holds_responses:
-            resource.set_visa_attribute(constants.ResourceAttribute.suppress_end_enabled, constants.VI_FALSE)
+            resource.set_visa_attribute(
+                constants.ResourceAttribute.suppress_end_enabled, constants.VI_FALSE
+            )
         self._more_to_read = constants.StatusCode.success_max_count_read
         return resource
 
@@ -270,7 +341,11 @@ class VisaTransport(Transport):
 
     def _read_available(self) -> bytes:
         if self._is_serial:
-            return self._read_up_to(count, self._timeout_ms) if (count := self._connection.bytes_in_buffer) else b""
+            return (
+                self._read_up_to(count, self._timeout_ms)
+                if (count := self._connection.bytes_in_buffer)
+                else b""
+            )
         try:
             return self._read_up_to(CHUNK_BYTES, AVAILABLE_MS)
         except Exception as error:

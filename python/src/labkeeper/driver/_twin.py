@@ -1,4 +1,6 @@
-"""Serves a twin (a simulated instrument) over TCP for the real driver code. `labkeeper sim` runs this module until its stdin closes."""
+"""Serves a twin (a simulated instrument) over TCP for the real driver code. `labkeeper sim` runs
+this module until its stdin closes.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +34,8 @@ class Server(socketserver.ThreadingTCPServer):
     """Serves each connection in a thread."""
 
     daemon_threads = True
-    allow_reuse_address = sys.platform != "win32"  # On Windows, it would let two servers share a port.
+    # On Windows, it would let two servers share a port.
+    allow_reuse_address = sys.platform != "win32"
 
     def __init__(self, address: str) -> None:
         host, port = host_port(address)
@@ -40,7 +43,9 @@ class Server(socketserver.ThreadingTCPServer):
         try:
             super().__init__((host, port), socketserver.BaseRequestHandler)
         except OSError as error:
-            raise ConfigError(f"{address}: {error.strerror}; choose a free port at an address of this host") from None
+            raise ConfigError(
+                f"{address}: {error.strerror}; choose a free port at an address of this host"
+            ) from None
         self.address = f"{address.rpartition(':')[0]}:{self.server_address[1]}"
 
     def finish_request(self, request: object, client_address: object) -> None:
@@ -54,7 +59,9 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 class TwinServer(Server):
-    """Serves one twin to all connections, like a real instrument. It starts serving as soon as it is created."""
+    """Serves one twin to all connections, like a real instrument. It starts serving as soon as it
+    is created.
+    """
 
     def __init__(self, cls: type[Driver], address: str = "127.0.0.1:0") -> None:
         if cls.twin is None:
@@ -91,7 +98,10 @@ class TwinServer(Server):
 
 if __name__ == "__main__":
     try:
-        print(f"the twin of {sys.argv[2]} is at {TwinServer(Code(Path(sys.argv[1])).load(sys.argv[2]), sys.argv[3]).address}")
+        print(
+            f"the twin of {sys.argv[2]} is at "
+            f"{TwinServer(Code(Path(sys.argv[1])).load(sys.argv[2]), sys.argv[3]).address}"
+        )
     except ConfigError as error:
         sys.exit(f"not simulated: {error}")
     with contextlib.suppress(KeyboardInterrupt):

@@ -1,4 +1,6 @@
-"""A PyVISA backend over a link. PyVISA's own resource class builds queries, ASCII values and binary values on its `read` and `write`."""
+"""A PyVISA backend over a link. PyVISA's own resource class builds queries, ASCII values and binary
+values on its `read` and `write`.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,9 @@ _numbers = itertools.count(1)
 
 
 class LinkLibrary(VisaLibraryBase):
-    """The backend of one resource. It has no locks or events. Only a VISA link has a status byte and a trigger."""
+    """The backend of one resource. It has no locks or events. Only a VISA link has a status byte
+    and a trigger.
+    """
 
     link: Link
     _read_timed_out = False
@@ -41,7 +45,8 @@ class LinkLibrary(VisaLibraryBase):
 
     def write(self, session: VISASession, data: bytes) -> tuple[int, StatusCode]:
         if self._read_timed_out:
-            # A library may ignore a timeout. The late response would then be returned for the next query, and shift all later ones.
+            # A library may ignore a timeout. The late response would then be returned for the next
+            # query, and shift all later ones.
             self._read_timed_out = False
             self.link._discard_input()
         self.link._discard_input_of_earlier_methods()
@@ -53,8 +58,15 @@ class LinkLibrary(VisaLibraryBase):
 
     def read(self, session: VISASession, count: int) -> tuple[bytes, StatusCode]:
         """Reads up to the termination character, or else `count` bytes."""
-        buffer, timeout_ms = self.link._input_buffer, self._attributes[ResourceAttribute.timeout_value]
-        end = self._attributes[ResourceAttribute.termchar] if self._attributes[ResourceAttribute.termchar_enabled] else None
+        buffer, timeout_ms = (
+            self.link._input_buffer,
+            self._attributes[ResourceAttribute.timeout_value],
+        )
+        end = (
+            self._attributes[ResourceAttribute.termchar]
+            if self._attributes[ResourceAttribute.termchar_enabled]
+            else None
+        )
         while (at := -1 if end is None else buffer.find(end, 0, count)) < 0 and len(buffer) < count:
             if buffer and self.link._has_message_ended:
                 self._read_timed_out = False
@@ -65,10 +77,16 @@ class LinkLibrary(VisaLibraryBase):
                 self._read_timed_out = True
                 raise VisaIOError(StatusCode.error_timeout) from error
         self._read_timed_out = False
-        status = StatusCode.success_max_count_read if at < 0 else StatusCode.success_termination_character_read
+        status = (
+            StatusCode.success_max_count_read
+            if at < 0
+            else StatusCode.success_termination_character_read
+        )
         if at < 0 and len(buffer) == count and self.link._has_message_ended:
             status = StatusCode.success
-        return self.link.receive(count if at < 0 else at + 1), self.handle_return_value(session, status)
+        return self.link.receive(count if at < 0 else at + 1), self.handle_return_value(
+            session, status
+        )
 
     def clear(self, session: VISASession) -> StatusCode:
         self.link._discard_input()
@@ -82,12 +100,16 @@ class LinkLibrary(VisaLibraryBase):
             raise VisaIOError(StatusCode.error_nonsupported_attribute)
         return self._attributes[attribute], StatusCode.success
 
-    def set_attribute(self, session: VISASession, attribute: Any, attribute_state: Any) -> StatusCode:
+    def set_attribute(
+        self, session: VISASession, attribute: Any, attribute_state: Any
+    ) -> StatusCode:
         self._attributes[attribute] = attribute_state
         return StatusCode.success
 
     def close(self, *_: Any, **__: Any) -> StatusCode:
-        """Leaves the link open. A library may close a resource during garbage collection, when another resource already uses the link."""
+        """Leaves the link open. A library may close a resource during garbage collection, when
+        another resource already uses the link.
+        """
         return StatusCode.success
 
     disable_event = discard_events = close
@@ -117,7 +139,13 @@ def open_resource(link: Link, options: dict[str, Any]) -> MessageBasedResource:
     library = LinkLibrary(f"labkeeper-{next(_numbers)}")
     assert isinstance(library, LinkLibrary)
     library.link = link
-    defaults: dict[str, Any] = {"read_termination": link.receive_end, "write_termination": link.send_end, "encoding": link.encoding}
-    resource = ResourceManager(library).open_resource(RESOURCE_NAME, resource_pyclass=TCPIPSocket, **(defaults | options))
+    defaults: dict[str, Any] = {
+        "read_termination": link.receive_end,
+        "write_termination": link.send_end,
+        "encoding": link.encoding,
+    }
+    resource = ResourceManager(library).open_resource(
+        RESOURCE_NAME, resource_pyclass=TCPIPSocket, **(defaults | options)
+    )
     assert isinstance(resource, MessageBasedResource)
     return resource

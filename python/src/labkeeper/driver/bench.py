@@ -27,16 +27,27 @@ from ._simulation import Simulation, Write
 from ._transports import open_socket
 from ._twin import TwinServer, hang_up
 
-__all__ = ["Bench", "Crashed", "ProgramReport", "ReplayMismatch", "Simulation", "Write", "run_program"]
+__all__ = [
+    "Bench",
+    "Crashed",
+    "ProgramReport",
+    "ReplayMismatch",
+    "Simulation",
+    "Write",
+    "run_program",
+]
 
-# A node's time limits for the process start and for open(), and its grace period after each deadline.
+# A node's time limits for the process start and for open(), and its grace period after each
+# deadline.
 START_S, OPEN_S, GRACE_S = 30.0, 10.0, 1.0
 # The pause between two requests for the next step of a long setter.
 RESUME_S = 0.01
 
 
 class Crashed(Exception):
-    """The driver process has exited or hung. The message contains its traceback. The next call starts a new process."""
+    """The driver process has exited or hung. The message contains its traceback. The next call
+    starts a new process.
+    """
 
 
 class Bench:
@@ -47,10 +58,12 @@ class Bench:
     Args:
         folder: The driver's project.
         class_name: The driver's class, if the project has several.
-        link: "tcp://HOST:PORT", a VISA address, a serial port, or "own". `{twin}` stands for the address of the class's twin.
+        link: "tcp://HOST:PORT", a VISA address, a serial port, or "own". `{twin}` stands for the
+            address of the class's twin.
         settings: The arguments of the driver's `__init__`. They can contain `{twin}` too.
         timeout: The device's timeout, in seconds.
-        gate: Whether a TCP address belongs to a `labkeeper gate`. The bench then disconnects a node that uses the gate.
+        gate: Whether a TCP address belongs to a `labkeeper gate`. The bench then disconnects a node
+            that uses the gate.
 
     Examples:
         >>> with Bench("examples/oven", timeout=30) as bench:
@@ -74,21 +87,29 @@ class Bench:
         self.cls = self._code.load(class_name)
         self.timeout = timeout
         self.longest_silence = 0.0
-        """The longest gap between messages of the process, in seconds. It is up to 0.5 s more than the longest hold of the GIL."""
+        """The longest gap between messages of the process, in seconds. It is up to 0.5 s more than
+        the longest hold of the GIL.
+        """
         if is_program(self.cls):
             # A program has no instrument. Its bench offers only `run_program`.
             link, settings = "own", None
         kind = _address.parse(link.replace("{twin}", "localhost:1")).kind
         if kind in ("host", "none"):
-            raise ConfigError(f"{link!r} is not a valid link for a bench; use {_address.LINK_HELP}, or own")
+            raise ConfigError(
+                f"{link!r} is not a valid link for a bench; use {_address.LINK_HELP}, or own"
+            )
         if gate and kind != "tcp":
-            raise ConfigError(f"{link!r} cannot be a gate; give the gate's address as tcp://HOST:PORT")
+            raise ConfigError(
+                f"{link!r} cannot be a gate; give the gate's address as tcp://HOST:PORT"
+            )
         self._server = TwinServer(self.cls) if "{twin}" in f"{link}{settings}" else None
         twin_address = self._server.address if self._server else ""
         self._link, self._is_gate = _address.parse(link.replace("{twin}", twin_address)), gate
         _address.check_installed(str(self._link))
         self._settings = {
-            key: to_value(value.replace("{twin}", twin_address) if isinstance(value, str) else value)
+            key: to_value(
+                value.replace("{twin}", twin_address) if isinstance(value, str) else value
+            )
             for key, value in (settings or {}).items()
         }
         self._process: Process | None = None
@@ -113,7 +134,8 @@ class Bench:
         return self._server.twin if self._server else None
 
     def read(self, tag: str) -> Any:
-        """Returns the getter's result. For a pushed tag, returns the newest value, and waits for the first one.
+        """Returns the getter's result. For a pushed tag, returns the newest value, and waits for
+        the first one.
 
         Args:
             tag: The name of the tag in the class.
@@ -123,10 +145,18 @@ class Bench:
             >>> bench.read("temperature")
             85.0
         """
-        self._require(tag, "tag", [name for name, member in members(self.cls).items() if not isinstance(member, Action)])
+        self._require(
+            tag,
+            "tag",
+            [name for name, member in members(self.cls).items() if not isinstance(member, Action)],
+        )
         if isinstance(member := members(self.cls)[tag], Tag) and member.element is not None:
             self._call(self.timeout, read=tag)
-            return from_parts(self._array_parts, as_lists=member.is_list) if self._array_parts else None
+            return (
+                from_parts(self._array_parts, as_lists=member.is_list)
+                if self._array_parts
+                else None
+            )
         if not isinstance(members(self.cls)[tag], Pushed):
             return from_value(self._call(self.timeout, read=tag).done)
         self._call(self.timeout, describe=True)  # Raises if the pushing thread has crashed.
@@ -136,7 +166,8 @@ class Bench:
             return self._pushed[tag]
 
     def write(self, tag: str, value: Value) -> None:
-        """Calls a setter, and runs a long setter to its end. Limits are not checked, because the node enforces them.
+        """Calls a setter, and runs a long setter to its end. Limits are not checked, because the
+        node enforces them.
 
         Args:
             tag: The name of the tag in the class.
@@ -156,7 +187,9 @@ class Bench:
             if self._unfinished_setter:
                 raise OSError(self._unfinished_setter)
 
-    def run(self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None) -> Any:
+    def run(
+        self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None
+    ) -> Any:
         """Runs an action to its end, and returns its result.
 
         Args:
@@ -175,10 +208,14 @@ class Bench:
             except StopIteration as end:
                 return end.value
 
-    def steps(self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None) -> Generator[str, None, Any]:
-        """Runs an action step by step, and yields its progress. Closing the generator stops the action.
+    def steps(
+        self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None
+    ) -> Generator[str, None, Any]:
+        """Runs an action step by step, and yields its progress. Closing the generator stops the
+        action.
 
-        An action that ends without a result, or exceeds its timeout, raises `OSError`. In a site, its outcome would be unknown.
+        An action that ends without a result, or exceeds its timeout, raises `OSError`. In a site,
+        its outcome would be unknown.
 
         It has the parameters of `labkeeper.driver.bench.Bench.run`.
 
@@ -186,7 +223,9 @@ class Bench:
             >>> list(bench.steps("self_test"))
             ['testing the heater', 'testing the fan']
         """
-        actions = {name: member for name, member in members(self.cls).items() if isinstance(member, Action)}
+        actions = {
+            name: member for name, member in members(self.cls).items() if isinstance(member, Action)
+        }
         self._require(tag, "action", list(actions))
         action, text = actions[tag], "" if arguments is None else encode(arguments, "the arguments")
         if text and action.kind is not bool:
@@ -197,15 +236,24 @@ class Bench:
         end = time.monotonic() + seconds(action.keys.get("timeout", self.timeout))
 
         def step(name: str) -> Any:
-            request = {"write": {"tag": tag, "value": to_value(value)}, "arguments": text, "step": name}
-            return self._call(max(end - time.monotonic(), 0 if name == "START" else self.timeout), action=request).action
+            request = {
+                "write": {"tag": tag, "value": to_value(value)},
+                "arguments": text,
+                "step": name,
+            }
+            return self._call(
+                max(end - time.monotonic(), 0 if name == "START" else self.timeout), action=request
+            ).action
 
         reply = step("START")
         while reply.HasField("yielded"):
             try:
                 yield reply.yielded
                 if time.monotonic() >= end:
-                    raise TimeoutError(f"{tag} was stopped after its timeout of {action.keys.get('timeout', self.timeout)}")
+                    raise TimeoutError(
+                        f"{tag} was stopped after its timeout of "
+                        f"{action.keys.get('timeout', self.timeout)}"
+                    )
             except (GeneratorExit, TimeoutError):
                 if self._process:
                     step("STOP")
@@ -280,7 +328,8 @@ class Bench:
         self._server.is_silent = is_silent
 
     def open(self) -> None:
-        """Starts the process and calls `open()`, if that is not done yet. Every other call does this first.
+        """Starts the process and calls `open()`, if that is not done yet. Every other call does
+        this first.
 
         Examples:
             >>> bench.open()
@@ -288,7 +337,10 @@ class Bench:
         if self._is_open:
             return
         if is_program(self.cls):
-            raise ConfigError(f"{self.cls.__name__} is a program; test it with run_program, or in `labkeeper demo`")
+            raise ConfigError(
+                f"{self.cls.__name__} is a program; test it with run_program, or in `labkeeper "
+                "demo`"
+            )
         if self._process:
             self._call(OPEN_S, close=False)
         else:
@@ -300,31 +352,55 @@ class Bench:
 
     def _require(self, tag: str, description: str, allowed: list[str]) -> None:
         if tag not in allowed:
-            raise ConfigError(f"{self.cls.__name__} has no {description} {tag}; it has: {', '.join(allowed) or 'none'}")
+            raise ConfigError(
+                f"{self.cls.__name__} has no {description} {tag}; it has: "
+                f"{', '.join(allowed) or 'none'}"
+            )
         self.open()
 
     def _start(self) -> None:
         self._process, self._pushed = Process(self._code), {}
         self._responses: queue.SimpleQueue[Any] = queue.SimpleQueue()
-        threading.Thread(target=self._listen, args=(self._process, self._responses, self._pushed), daemon=True).start()
-        hello = {"protocol": PROTOCOL, "class_name": self.cls.__name__, "settings": self._settings, "timeout_ms": int(self.timeout * 1000)}
+        threading.Thread(
+            target=self._listen, args=(self._process, self._responses, self._pushed), daemon=True
+        ).start()
+        hello = {
+            "protocol": PROTOCOL,
+            "class_name": self.cls.__name__,
+            "settings": self._settings,
+            "timeout_ms": int(self.timeout * 1000),
+        }
         try:
-            self._call(START_S, hello=hello | {"link": self._link.kind, "address": self._link.target, "link_options": self._link.query})
+            self._call(
+                START_S,
+                hello=hello
+                | {
+                    "link": self._link.kind,
+                    "address": self._link.target,
+                    "link_options": self._link.query,
+                },
+            )
         except Exception:
             self.kill()
             raise
 
-    def _listen(self, process: Process, responses: queue.SimpleQueue[Any], pushed: dict[str, Value | None]) -> None:
+    def _listen(
+        self, process: Process, responses: queue.SimpleQueue[Any], pushed: dict[str, Value | None]
+    ) -> None:
         received_at = None
         for message in process.messages():
             if received_at or message.HasField("hello"):
                 before, received_at = received_at, time.monotonic()
-                self.longest_silence = max(self.longest_silence, received_at - (before or received_at))
+                self.longest_silence = max(
+                    self.longest_silence, received_at - (before or received_at)
+                )
             if not message.HasField("push"):
                 responses.put(message)
                 continue
             with self._push_condition:
-                pushed.update((sample.tag, from_value(sample.value)) for sample in message.push.samples)
+                pushed.update(
+                    (sample.tag, from_value(sample.value)) for sample in message.push.samples
+                )
                 self._push_condition.notify_all()
             process.send(pb.ToDriver(lease={"credit": len(message.push.samples)}))
 
@@ -336,7 +412,11 @@ class Bench:
     def _call(self, seconds: float, **request: Any) -> Any:
         assert self._process
         deadline = time.monotonic() + seconds
-        remedy = '; if open() needs that long, give the class an open_timeout such as "1min"' if "open" in request else ""
+        remedy = (
+            '; if open() needs that long, give the class an open_timeout such as "1min"'
+            if "open" in request
+            else ""
+        )
         self._array_parts, self._unfinished_setter = [], ""
         while True:
             if request:
@@ -358,7 +438,10 @@ class Bench:
                     self.kill()
                     raise Crashed(message.ended)
                 case "failure":
-                    if not isinstance(error := to_exception(message.failure), DeviceError) or not self._is_open:
+                    if (
+                        not isinstance(error := to_exception(message.failure), DeviceError)
+                        or not self._is_open
+                    ):
                         self._disconnect()
                     raise error
                 case _:

@@ -1,4 +1,6 @@
-"""Tags as ophyd-async signals, so that Bluesky plans can run against a site: `pip install 'labkeeper[ophyd]'`."""
+"""Tags as ophyd-async signals, so that Bluesky plans can run against a site:
+`pip install 'labkeeper[ophyd]'`.
+"""
 
 from __future__ import annotations
 
@@ -36,17 +38,19 @@ __all__ = [
     "signal_w",
 ]
 
-# The default timeout is three times the sum of a command's deadline, a takeover and three verifications. A long ramp needs its own
-# `timeout`.
+# The default timeout is three times the sum of a command's deadline, a takeover and three
+# verifications. A long ramp needs its own `timeout`.
 TIMEOUT_S = 60.0
-# The pause before a detector reads a failed device again. It keeps a failing device from being flooded with requests.
+# The pause before a detector reads a failed device again. It keeps a failing device from being
+# flooded with requests.
 MEASURE_AGAIN_AFTER_S = 0.5
 
 R = TypeVar("R", bound="bool | int | float | str | NDArray[Any]")
 
 
 class StoppableSignalW(SignalW[V]):
-    """A signal with Bluesky's `Stoppable` protocol. The RunEngine stops it when a plan that has set it is paused or ends.
+    """A signal with Bluesky's `Stoppable` protocol. The RunEngine stops it when a plan that has set
+    it is paused or ends.
 
     Args:
         backend: The backend for the tags. `signal_w` and `signal_rw` create it.
@@ -54,7 +58,9 @@ class StoppableSignalW(SignalW[V]):
         name: The signal's name in Bluesky's documents.
 
     Examples:
-        >>> bias = StoppableSignalW(TagBackend(lab, float, write="furnace/psu-1/voltage_setpoint"), name="bias")
+        >>> bias = StoppableSignalW(
+        ...     TagBackend(lab, float, write="furnace/psu-1/voltage_setpoint"), name="bias"
+        ... )
     """
 
     def __init__(self, backend: TagBackend[V], timeout: float = TIMEOUT_S, name: str = "") -> None:
@@ -62,12 +68,15 @@ class StoppableSignalW(SignalW[V]):
         self._interruption: Interruption | None = None
         super().__init__(backend, timeout=timeout, name=name)
 
-    def set(self, value: V, timeout: CalculatableTimeout = "CALCULATE_TIMEOUT") -> AsyncStatus[None]:
+    def set(
+        self, value: V, timeout: CalculatableTimeout = "CALCULATE_TIMEOUT"
+    ) -> AsyncStatus[None]:
         """Sets the value, and returns a status that completes when the setpoint is verified.
 
         Args:
             value: The desired value.
-            timeout: The time limit in seconds. The default is the signal's. After a pause, it starts again.
+            timeout: The time limit in seconds. The default is the signal's. After a pause, it
+                starts again.
 
         Examples:
             >>> bias = signal_w(lab, float, "furnace/psu-1/voltage_setpoint")
@@ -75,17 +84,25 @@ class StoppableSignalW(SignalW[V]):
             >>> await bias.set(2.5)
         """
         self._sets += 1
-        return AsyncStatus(self._follow(self._start(value, timeout), self._sets, value, timeout), name=self.name)
+        return AsyncStatus(
+            self._follow(self._start(value, timeout), self._sets, value, timeout), name=self.name
+        )
 
     def _start(self, value: V, timeout: CalculatableTimeout) -> AsyncStatus[None]:
         self._replace_interruption(None)
         self._tag_backend._stopped_with = self._tag_backend._unreached = None
         return super().set(value, timeout)
 
-    async def _follow(self, first: AsyncStatus[None], number: int, value: V, timeout: CalculatableTimeout) -> None:
+    async def _follow(
+        self, first: AsyncStatus[None], number: int, value: V, timeout: CalculatableTimeout
+    ) -> None:
         """Waits for a move, and sends it again after each pause that interrupts it."""
         await first
-        while number == self._sets and self._tag_backend._unreached is not None and (interruption := self._interruption):
+        while (
+            number == self._sets
+            and self._tag_backend._unreached is not None
+            and (interruption := self._interruption)
+        ):
             is_resumed = await interruption.is_resumed()
             if interruption is not self._interruption:
                 continue
@@ -107,7 +124,8 @@ class StoppableSignalW(SignalW[V]):
         """Stops this signal's ramp at its current value.
 
         Args:
-            success: Whether the stop is planned. Otherwise the interrupted `set` fails with `Cancelled`.
+            success: Whether the stop is planned. Otherwise the interrupted `set` fails with
+                `Cancelled`.
 
         Examples:
             >>> field = signal_w(lab, float, "cryo/magnet-1/current_setpoint")
@@ -141,16 +159,25 @@ class StoppableSignalW(SignalW[V]):
             >>> await field.resume()
         """
         interruption, target = self._interruption, self._tag_backend._unreached
-        if interruption and interruption.is_paused and not interruption.end(is_resumed=True) and target is not None:
-            # The pause came so long after the stop that the status has completed. The plan would not wait for the move.
+        if (
+            interruption
+            and interruption.is_paused
+            and not interruption.end(is_resumed=True)
+            and target is not None
+        ):
+            # The pause came so long after the stop that the status has completed. The plan would
+            # not wait for the move.
             await self.set(target)
 
 
 class StoppableSignalRW(StoppableSignalW[V], SignalRW[V]):
-    """A `StoppableSignalW` that can also be read. It has the parameters of `labkeeper.ophyd.StoppableSignalW`.
+    """A `StoppableSignalW` that can also be read. It has the parameters of
+    `labkeeper.ophyd.StoppableSignalW`.
 
     Examples:
-        >>> bias = StoppableSignalRW(TagBackend(lab, float, "furnace/psu-1/voltage", "furnace/psu-1/voltage_setpoint"))
+        >>> bias = StoppableSignalRW(
+        ...     TagBackend(lab, float, "furnace/psu-1/voltage", "furnace/psu-1/voltage_setpoint")
+        ... )
     """
 
 
@@ -159,7 +186,8 @@ def signal_r(lab: Lab, datatype: type[R], tag: str, name: str = "") -> SignalR[R
 
     Args:
         lab: The asyncio client.
-        datatype: `bool`, `int`, `float` or `str`. For an array tag, it is `numpy.ndarray` or an `Array1D`.
+        datatype: `bool`, `int`, `float` or `str`. For an array tag, it is `numpy.ndarray` or an
+            `Array1D`.
         tag: The tag to read.
         name: The signal's name in Bluesky's documents.
 
@@ -175,7 +203,14 @@ def signal_r(lab: Lab, datatype: type[R], tag: str, name: str = "") -> SignalR[R
     return ArraySignal(ArrayBackend(lab, kind, tag), name=name)
 
 
-def signal_rw(lab: Lab, datatype: type[V], tag: str, write: str = "", name: str = "", timeout: float = TIMEOUT_S) -> StoppableSignalRW[V]:
+def signal_rw(
+    lab: Lab,
+    datatype: type[V],
+    tag: str,
+    write: str = "",
+    name: str = "",
+    timeout: float = TIMEOUT_S,
+) -> StoppableSignalRW[V]:
     """Returns a signal that reads a tag, and writes the same or another tag.
 
     A set completes when the write is verified and the signal has a sample from that time or later.
@@ -189,16 +224,22 @@ def signal_rw(lab: Lab, datatype: type[V], tag: str, write: str = "", name: str 
         timeout: The time limit of a set, in seconds. Increase it for a long ramp.
 
     Examples:
-        >>> bias = signal_rw(lab, float, "furnace/psu-1/voltage", write="furnace/psu-1/voltage_setpoint")
+        >>> bias = signal_rw(
+        ...     lab, float, "furnace/psu-1/voltage", write="furnace/psu-1/voltage_setpoint"
+        ... )
         >>> await bias.connect()
         >>> await bias.set(1.5)
         >>> await bias.get_value()
         1.5
     """
-    return StoppableSignalRW(TagBackend(lab, datatype, tag, str(write) or tag), timeout=timeout, name=name)
+    return StoppableSignalRW(
+        TagBackend(lab, datatype, tag, str(write) or tag), timeout=timeout, name=name
+    )
 
 
-def signal_w(lab: Lab, datatype: type[V], tag: str, name: str = "", timeout: float = TIMEOUT_S) -> StoppableSignalW[V]:
+def signal_w(
+    lab: Lab, datatype: type[V], tag: str, name: str = "", timeout: float = TIMEOUT_S
+) -> StoppableSignalW[V]:
     """Returns a write-only signal for a tag.
 
     Args:
@@ -234,7 +275,8 @@ def action(lab: Lab, tag: str, name: str = "", timeout: float = TIMEOUT_S) -> Tr
 
 
 class Detector(StandardReadable):
-    """Numeric and array tags that are measured for each point of a scan. A plain signal's latest sample may predate the move.
+    """Numeric and array tags that are measured for each point of a scan. A plain signal's latest
+    sample may predate the move.
 
     Args:
         lab: The asyncio client.
@@ -258,7 +300,8 @@ class Detector(StandardReadable):
 
     @AsyncStatus.wrap
     async def trigger(self) -> None:
-        """Has the devices read, and waits until all tags have a usable sample. The next `read` returns those samples.
+        """Has the devices read, and waits until all tags have a usable sample. The next `read`
+        returns those samples.
 
         Examples:
             >>> meter = Detector(lab, name="meter", voltage="furnace/psu-1/voltage")
@@ -274,7 +317,13 @@ class Detector(StandardReadable):
             async with asyncio.timeout(self._timeout):
                 while True:
                     readings = await self._lab.measure(tags, timeout=UNLIMITED)
-                    if not (cause := "; ".join(f"{each} {each.why}".rstrip() for each in readings.values() if each.is_bad)):
+                    if not (
+                        cause := "; ".join(
+                            f"{each} {each.why}".rstrip()
+                            for each in readings.values()
+                            if each.is_bad
+                        )
+                    ):
                         break
                     await asyncio.sleep(MEASURE_AGAIN_AFTER_S)
         except TimeoutError:

@@ -21,7 +21,9 @@ _log = logging.getLogger(__package__)
 
 
 class ArrayBackend(TagBackend[Any]):
-    """Reads the latest array of a tag. The datatype is `numpy.ndarray`, or one with an element type such as `Array1D[numpy.uint16]`."""
+    """Reads the latest array of a tag. The datatype is `numpy.ndarray`, or one with an element type
+    such as `Array1D[numpy.uint16]`.
+    """
 
     def __init__(self, lab: Lab, datatype: Any, tag: str) -> None:
         super().__init__(lab, datatype, read=tag)
@@ -48,21 +50,31 @@ class ArrayBackend(TagBackend[Any]):
     def converted(self, reading: Reading) -> BlueskyReading[Any]:
         """Raises `BadQuality` for a bad sample, because an integer array has no value like NaN."""
         timestamp = (reading.time or self._lab.now()).timestamp()
-        return {"value": self._checked_array(reading), "timestamp": timestamp, "alarm_severity": int(not reading.is_good)}
+        return {
+            "value": self._checked_array(reading),
+            "timestamp": timestamp,
+            "alarm_severity": int(not reading.is_good),
+        }
 
     def _checked_array(self, reading: Reading) -> Any:
         array = reading.to_numpy()
         if self._type is not np.ndarray and array.dtype != get_dtype(self._type):
-            raise TypeError(f"labkeeper://{self._read} has elements of {array.dtype}, not of {get_dtype(self._type)}")
+            raise TypeError(
+                f"labkeeper://{self._read} has elements of {array.dtype}, not of "
+                f"{get_dtype(self._type)}"
+            )
         return array
 
     async def _latest(self) -> Reading:
         reading = await self._lab.array(self._read)
-        # The owner has no array if it has taken over since the last read, or if the tag is read only on request.
+        # The owner has no array if it has taken over since the last read, or if the tag is read
+        # only on request.
         return await self._lab.measure(self._read) if reading.value is None else reading
 
     async def _forward(self, callback: Callable[[BlueskyReading[Any]], None]) -> None:
-        """Fetches the array after each update of its summary. Updates that arrive during a transfer result in one more transfer."""
+        """Fetches the array after each update of its summary. Updates that arrive during a transfer
+        result in one more transfer.
+        """
         changed = asyncio.Event()
         last: BlueskyReading[Any] = {"value": np.empty(0), "timestamp": self._lab.now().timestamp()}
 
@@ -86,7 +98,9 @@ class ArrayBackend(TagBackend[Any]):
 
 
 class ArraySignal(SignalR[Any]):
-    """Staging does not start a subscription, because that would transfer every array, also those that the plan does not read."""
+    """Staging does not start a subscription, because that would transfer every array, also those
+    that the plan does not read.
+    """
 
     @AsyncStatus.wrap
     async def stage(self) -> None:
@@ -98,4 +112,9 @@ class ArraySignal(SignalR[Any]):
 
 
 def array_datakey(reading: Reading, source: str) -> DataKey:
-    return make_datakey(np.ndarray, reading.to_numpy(), source, SignalMetadata(units=reading.unit) if reading.unit else SignalMetadata())
+    return make_datakey(
+        np.ndarray,
+        reading.to_numpy(),
+        source,
+        SignalMetadata(units=reading.unit) if reading.unit else SignalMetadata(),
+    )

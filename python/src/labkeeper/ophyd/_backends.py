@@ -12,7 +12,13 @@ import numpy as np
 from bluesky.protocols import Location
 from bluesky.protocols import Reading as BlueskyReading
 from event_model import DataKey
-from ophyd_async.core import CommandBackend, NotConnectedError, SignalBackend, SignalMetadata, make_datakey
+from ophyd_async.core import (
+    CommandBackend,
+    NotConnectedError,
+    SignalBackend,
+    SignalMetadata,
+    make_datakey,
+)
 
 from ..aio import Lab
 from ..errors import Cancelled, LabError
@@ -41,11 +47,16 @@ def _types_of(reading: Reading) -> tuple[type, ...]:
     if reading.type.startswith(("string", "text")):
         return (str,)
     # A scaled register has an integer type, but float values.
-    return (float,) if reading.type.startswith("f") or isinstance(reading.value, float) else (int, float)
+    return (
+        (float,)
+        if reading.type.startswith("f") or isinstance(reading.value, float)
+        else (int, float)
+    )
 
 
 class TagBackend(SignalBackend[V]):
-    """Reads one tag, and writes the same or another tag. `alarm_severity` is 0 for a good sample, 1 if uncertain and -1 if bad.
+    """Reads one tag, and writes the same or another tag. `alarm_severity` is 0 for a good sample, 1
+    if uncertain and -1 if bad.
 
     Args:
         lab: The asyncio client.
@@ -60,12 +71,19 @@ class TagBackend(SignalBackend[V]):
 
     def __init__(self, lab: Lab, datatype: type[V], read: str = "", write: str = "") -> None:
         super().__init__(datatype)
-        self._lab, self._monitor, self._read, self._write = lab, monitor_of(lab), str(read), str(write)
+        self._lab, self._monitor, self._read, self._write = (
+            lab,
+            monitor_of(lab),
+            str(read),
+            str(write),
+        )
         self._type: Any = datatype
         self._listener: Listener | None = None
-        # The moves that the site may still be executing. There can be several, because a rejected one does not replace its predecessor.
+        # The moves that the site may still be executing. There can be several, because a rejected
+        # one does not replace its predecessor.
         self._moves: list[Move] = []
-        # The `success` of the latest stop, until the signal's next `set`. A `set` reaches `put` in a task, so a stop can overtake it.
+        # The `success` of the latest stop, until the signal's next `set`. A `set` reaches `put` in
+        # a task, so a stop can overtake it.
         self._stopped_with: bool | None = None
         # The target of the latest `set`, if a planned stop has interrupted it.
         self._unreached: V | None = None
@@ -75,19 +93,33 @@ class TagBackend(SignalBackend[V]):
 
     async def connect(self, timeout: float) -> None:
         for tag, wrong_access in ((self._read, "write"), (self._write, "read")):
-            if tag and self._type not in (allowed_types := _types_of(await find(self._lab, tag, timeout, wrong_access=wrong_access))):
-                raise TypeError(f"labkeeper://{tag} has values of {allowed_types[0].__name__}, not of {self._type.__name__}")
+            if tag and self._type not in (
+                allowed_types := _types_of(
+                    await find(self._lab, tag, timeout, wrong_access=wrong_access)
+                )
+            ):
+                raise TypeError(
+                    f"labkeeper://{tag} has values of {allowed_types[0].__name__}, not of "
+                    f"{self._type.__name__}"
+                )
 
     async def put(self, value: V | None) -> None:
-        # Bluesky plans pass numpy.float64 regardless of the signal's type. But 2.5 must not become 2, and "off" must not become true.
+        # Bluesky plans pass numpy.float64 regardless of the signal's type. But 2.5 must not become
+        # 2, and "off" must not become true.
         if value is None or self._type(value) != value:
             raise ValueError(f"{value!r} is not a valid {self._type.__name__} for {self._write}")
         if self._stopped_with is not None:
             if self._stopped_with:
                 self._unreached = value
                 return
-            raise Cancelled(f"{self._write} was stopped before its setpoint was sent", "LAB3016", "Set it again if it is still needed.")
-        move = Move(self._lab, self._write, self._type(value), self._moves[-1] if self._moves else None)
+            raise Cancelled(
+                f"{self._write} was stopped before its setpoint was sent",
+                "LAB3016",
+                "Set it again if it is still needed.",
+            )
+        move = Move(
+            self._lab, self._write, self._type(value), self._moves[-1] if self._moves else None
+        )
         self._moves = [*(earlier for earlier in self._moves if not earlier.has_ended), move]
         done = await move.wait()
         if done is None and move is self._moves[-1]:
@@ -119,10 +151,13 @@ class TagBackend(SignalBackend[V]):
         return Location(setpoint=setpoint, readback=readback)
 
     async def get_setpoint(self) -> V:
-        """Returns the setpoint, or the value if none was set. ophyd-async 0.21 calls this method, and later versions call `get_location`.
+        """Returns the setpoint, or the value if none was set. ophyd-async 0.21 calls this method,
+        and later versions call `get_location`.
 
         Examples:
-            >>> setpoint = await TagBackend(lab, float, read="furnace/psu-1/voltage_setpoint").get_setpoint()
+            >>> setpoint = await TagBackend(
+            ...     lab, float, read="furnace/psu-1/voltage_setpoint"
+            ... ).get_setpoint()
         """
         setpoint = (await self._lab.read(self._write or self._read)).setpoint
         value: V = self._type(setpoint.value) if setpoint else await self.get_value()

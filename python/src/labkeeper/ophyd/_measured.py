@@ -1,4 +1,6 @@
-"""The backend of a detector's signals, which returns the sample that the detector's trigger has measured."""
+"""The backend of a detector's signals, which returns the sample that the detector's trigger has
+measured.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,9 @@ from ._backends import TagBackend, find
 
 
 class MeasuredBackend(TagBackend[Any]):
-    """Reads a float or an array, depending on the tag. The first read after a trigger is its sample. Other reads get the latest sample."""
+    """Reads a float or an array, depending on the tag. The first read after a trigger is its
+    sample. Other reads get the latest sample.
+    """
 
     def __init__(self, lab: Lab, tag: str) -> None:
         super().__init__(lab, float, read=tag)
@@ -28,8 +32,13 @@ class MeasuredBackend(TagBackend[Any]):
         self._measured, self._is_unread = measured, measured is not None
 
     async def connect(self, timeout: float) -> None:
-        if (await find(self._lab, self._read, timeout, wrong_access="write")).is_array and self.datatype is float:
-            self.datatype, self._latest = np.ndarray, ArrayBackend(self._lab, np.ndarray, self._read)
+        if (
+            await find(self._lab, self._read, timeout, wrong_access="write")
+        ).is_array and self.datatype is float:
+            self.datatype, self._latest = (
+                np.ndarray,
+                ArrayBackend(self._lab, np.ndarray, self._read),
+            )
         await self._latest.connect(timeout)
 
     async def get_datakey(self, source: str) -> DataKey:

@@ -69,11 +69,15 @@ class Monitor:
     async def _watch(self) -> None:
         while True:
             try:
-                async with aclosing(self.lab.watch(covering(self._listeners), hz=_HZ, must_exist=False)) as updates:
+                async with aclosing(
+                    self.lab.watch(covering(self._listeners), hz=_HZ, must_exist=False)
+                ) as updates:
                     async for update in updates:
                         for tag in [tag for tag in update if tag in self._listeners]:
                             self._notify(update[tag])
-                        for reading in [self._latest[tag] for tag in update.removed if tag in self._latest]:
+                        for reading in [
+                            self._latest[tag] for tag in update.removed if tag in self._latest
+                        ]:
                             self._notify(replace(reading, quality="bad:configuration"))
             except LabError as error:
                 _log.warning("signals are not monitored: %s", error)

@@ -17,22 +17,28 @@ _PENDING = ("committed", "dispatched")
 # After these outcomes, the device may still be moving.
 _UNVERIFIED = ("verify_failed", "unknown")
 _NO_RAMP, _UNKNOWN_COMMAND = "LAB3026", "LAB3014"
-# How long a setpoint that cannot be stopped may take to arrive instead. It is the default verify timeout.
+# How long a setpoint that cannot be stopped may take to arrive instead. It is the default verify
+# timeout.
 _ARRIVAL_S = 2.0
 _TOO_LATE_TO_CANCEL = ("LAB3019", "LAB3024")
-# The RunEngine announces a pause after it has stopped all devices. Most of them stop within a second or two.
+# The RunEngine announces a pause after it has stopped all devices. Most of them stop within a
+# second or two.
 _PAUSE_WITHIN_S = 5.0
 
 
 class Interruption:
-    """A planned stop. The RunEngine makes one both for a pause and at the end of a plan, and only a later call tells them apart."""
+    """A planned stop. The RunEngine makes one both for a pause and at the end of a plan, and only a
+    later call tells them apart.
+    """
 
     def __init__(self) -> None:
         self._plan, self.is_paused = asyncio.current_task(), False
         self._outcome: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
     def expect_pause(self) -> None:
-        asyncio.get_running_loop().call_later(_PAUSE_WITHIN_S, lambda: self.is_paused or self.end(is_resumed=False))
+        asyncio.get_running_loop().call_later(
+            _PAUSE_WITHIN_S, lambda: self.is_paused or self.end(is_resumed=False)
+        )
 
     def pause(self) -> None:
         # Each plan runs in its own task. The pause of a later plan must not continue this move.
@@ -52,7 +58,8 @@ class Interruption:
 class Move:
     def __init__(self, lab: Lab, tag: str, value: Value, previous: Move | None) -> None:
         self._lab, self._tag = lab, tag
-        # The commit is a task of its own, so that `stop` learns the command's id even if `wait` has timed out or was cancelled.
+        # The commit is a task of its own, so that `stop` learns the command's id even if `wait` has
+        # timed out or was cancelled.
         self._commit: asyncio.Task[Outcome] = asyncio.create_task(self._send(value, previous))
         self.has_ended = self._is_stop_planned = False
 
@@ -63,33 +70,47 @@ class Move:
         return await self._lab.set(self._tag, value, check=False)
 
     async def wait(self) -> datetime | None:
-        """Returns the site time at which the setpoint was verified, or `None` after a planned stop."""
+        """Returns the site time at which the setpoint was verified, or `None` after a planned
+        stop.
+        """
         try:
             outcome = await asyncio.shield(self._commit)
             if outcome:
                 outcome = await outcome.wait(UNLIMITED, check=False)
         except asyncio.CancelledError as error:
-            # This replaces the client's note that the ramp continues. The signal's TimeoutError has this error as its cause.
+            # This replaces the client's note that the ramp continues. The signal's TimeoutError has
+            # this error as its cause.
             error.__notes__ = [
-                f"{self._tag} was not verified in time. For a long ramp, increase the signal's `timeout`.",
-                "The RunEngine stops the ramp when the plan ends. Outside a plan, await the signal's `stop()`.",
+                (
+                    f"{self._tag} was not verified in time. For a long ramp, increase the signal's "
+                    "`timeout`."
+                ),
+                (
+                    "The RunEngine stops the ramp when the plan ends. Outside a plan, await the "
+                    "signal's `stop()`."
+                ),
             ]
             raise
         self.has_ended = outcome.state not in (*_PENDING, *_UNVERIFIED, "in_doubt")
         if self._is_stop_planned and isinstance(outcome.error, Cancelled):
-            # An error would fail a paused plan when it resumes. The signal then sends the setpoint again.
+            # An error would fail a paused plan when it resumes. The signal then sends the setpoint
+            # again.
             return None
         return outcome.check().steps[outcome.state]
 
     async def stop(self, is_planned: bool) -> None:
-        """Stops the move or the ramp, and cancels its setpoint. It does nothing once another command has replaced this one."""
+        """Stops the move or the ramp, and cancels its setpoint. It does nothing once another
+        command has replaced this one.
+        """
         if self.has_ended:
             return
         self._is_stop_planned = is_planned
         try:
             await self._stop_command(await asyncio.shield(self._commit))
         except LabError as error:
-            error.add_note(f"{self._tag} may still be moving. Stop it with `labkeeper stop {self._tag}`.")
+            error.add_note(
+                f"{self._tag} may still be moving. Stop it with `labkeeper stop {self._tag}`."
+            )
             raise
         self.has_ended = True
 

@@ -1,4 +1,6 @@
-"""Widgets for desktop screens, with PyQt6 or PySide6: `pip install 'labkeeper[qt]' PySide6`. All get their values from one `Feed`."""
+"""Widgets for desktop screens, with PyQt6 or PySide6: `pip install 'labkeeper[qt]' PySide6`. All
+get their values from one `Feed`.
+"""
 
 from .alarms import AlarmList
 from .buttons import ActionButton, Choice, Switch

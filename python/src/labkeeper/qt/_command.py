@@ -26,7 +26,8 @@ _FAILED_STATES = ("failed", "verify_failed", "expired", "unknown")
 
 
 class CommandWidget(QWidget):
-    """A control for one tag, followed by the label `status`. `finished` emits the `Outcome` of each command from this widget.
+    """A control for one tag, followed by the label `status`. `finished` emits the `Outcome` of each
+    command from this widget.
 
     `dialog` is the open confirmation dialog, or `None`.
     """
@@ -36,7 +37,9 @@ class CommandWidget(QWidget):
     reason: str = qt_property(str, "reason")
     confirm: bool = qt_property(bool, "confirm")
 
-    def __init__(self, feed: FeedOrParent, reason: str, confirm: bool, parent: QWidget | None) -> None:
+    def __init__(
+        self, feed: FeedOrParent, reason: str, confirm: bool, parent: QWidget | None
+    ) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
         self._feed, self._tag, self._reason, self._confirm = feed, "", reason, confirm
@@ -79,23 +82,33 @@ class CommandWidget(QWidget):
         return self._feed.lab.set(tag, value, unit=unit, reason=self._reason, key=key)
 
     def _question(self, reading: Reading, value: Value | None) -> str:
-        return f"Set {reading.tag} to {self._describe(reading, value)} {reading.unit}".rstrip() + "?"
+        return (
+            f"Set {reading.tag} to {self._describe(reading, value)} {reading.unit}".rstrip() + "?"
+        )
 
     def _describe(self, reading: Reading, value: Value | None) -> str:
         return value_text(reading, value, ".15g")
 
     def _idle_status(self, reading: Reading) -> tuple[str, str]:
-        """Returns the text and colour of the status while this widget has no command in progress."""
+        """Returns the text and colour of the status while this widget has no command in
+        progress.
+        """
         state = reading.setpoint.state if reading.setpoint else ""
         if reading.ramp and reading.ramp.state != "done":
             return reading.ramp.state, ""
         if reading.setpoint and (lost := reading.setpoint.lost):
             return f"lost: device has {self._describe(reading, lost.actual)}", RED
-        return state_text(state), RED if state in _FAILED_STATES else GREY if state == "verified" else ""
+        return state_text(
+            state
+        ), RED if state in _FAILED_STATES else GREY if state == "verified" else ""
 
     def _show_command(self, command: Outcome) -> None:
         """Shows the state of a command in progress."""
-        self._show_progress(command.ramp.state if command.ramp and command.ramp.state != "done" else state_text(command.state))
+        self._show_progress(
+            command.ramp.state
+            if command.ramp and command.ramp.state != "done"
+            else state_text(command.state)
+        )
 
     def _hint(self) -> str:
         """Returns a text that takes precedence over the state of a command."""
@@ -122,7 +135,9 @@ class CommandWidget(QWidget):
         if self._error:
             message = self._error.message if isinstance(self._error, LabError) else str(self._error)
             text, colour, tip = (
-                message.removeprefix(f"{self._tag}: ").replace(self._tag, self._tag.rpartition("/")[2]),
+                message.removeprefix(f"{self._tag}: ").replace(
+                    self._tag, self._tag.rpartition("/")[2]
+                ),
                 RED,
                 str(self._error),
             )
@@ -135,11 +150,15 @@ class CommandWidget(QWidget):
                 return
             text, colour = self._idle_status(reading)
             tip = f"set by {reading.setpoint.actor}" if reading.setpoint else ""
-        self.status.say(text if problem in text else f"{text} ({problem})" if text else problem, colour, tip)
+        self.status.say(
+            text if problem in text else f"{text} ({problem})" if text else problem, colour, tip
+        )
         self._place_status(is_below=self._error is not None)
 
     def _place_status(self, *, is_below: bool) -> None:
-        """An error gets the widget's full width, because it is usually too long for the space beside the control."""
+        """An error gets the widget's full width, because it is usually too long for the space
+        beside the control.
+        """
         if is_below != self._is_status_below:
             self._is_status_below = is_below
             self._grid.removeWidget(self.status)
@@ -147,7 +166,9 @@ class CommandWidget(QWidget):
 
     def _is_behind(self, reading: Reading) -> bool:
         """Returns whether the watch has not caught up with this widget's own command yet."""
-        return (reading.setpoint.revision if reading.setpoint else 0) < self._revision_min and not self._feed.trouble
+        return (
+            reading.setpoint.revision if reading.setpoint else 0
+        ) < self._revision_min and not self._feed.trouble
 
     def _show_error(self, error: Exception | None) -> None:
         self._error = error
@@ -179,7 +200,9 @@ class CommandWidget(QWidget):
 
         def select_or_commit() -> Selection | Outcome | None:
             selection = lab._execute(select_if_required(lab._session, tag, value))
-            return selection if selection or confirm else self._command(tag, value, reading.unit, None)
+            return (
+                selection if selection or confirm else self._command(tag, value, reading.unit, None)
+            )
 
         def done(result: Selection | Outcome | Exception | None) -> None:
             if isinstance(result, Outcome | Exception):
@@ -191,7 +214,9 @@ class CommandWidget(QWidget):
         self._show_progress("sending")
         self._feed.do(self, select_or_commit, done)
 
-    def _ask(self, sequence: int, reading: Reading, value: Value | None, selection: Selection | None) -> None:
+    def _ask(
+        self, sequence: int, reading: Reading, value: Value | None, selection: Selection | None
+    ) -> None:
         dialog = ConfirmDialog(self._feed, self._question(reading, value), selection, self)
         if sequence != self._sequence:
             dialog.reject()
@@ -203,7 +228,9 @@ class CommandWidget(QWidget):
             self._show_progress("sending" if is_confirmed else "")
             if is_confirmed:
                 self._feed.do(
-                    self, lambda: self._command(reading.tag, value, reading.unit, key), lambda result: self._committed(sequence, result)
+                    self,
+                    lambda: self._command(reading.tag, value, reading.unit, key),
+                    lambda result: self._committed(sequence, result),
                 )
 
         self.dialog = dialog
@@ -220,7 +247,11 @@ class CommandWidget(QWidget):
 
     def _follow(self, sequence: int, command: Outcome) -> None:
         self._show_command(command)
-        self._feed.ask(self, lambda: command.wait(FOLLOW_EVERY_MS / 1e3), lambda result: self._on_result(sequence, result))
+        self._feed.ask(
+            self,
+            lambda: command.wait(FOLLOW_EVERY_MS / 1e3),
+            lambda result: self._on_result(sequence, result),
+        )
 
     def _on_result(self, sequence: int, result: Outcome | Exception) -> None:
         if sequence != self._sequence:

@@ -1,4 +1,6 @@
-"""The dialog between the selection of a tag and its command. It also takes the countersignature of a second user."""
+"""The dialog between the selection of a tag and its command. It also takes the countersignature of
+a second user.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +9,16 @@ from contextlib import suppress
 from copy import copy
 
 from qtpy.QtCore import QTimer
-from qtpy.QtWidgets import QDialog, QDialogButtonBox, QFormLayout, QGroupBox, QLineEdit, QPushButton, QVBoxLayout, QWidget
+from qtpy.QtWidgets import (
+    QDialog,
+    QDialogButtonBox,
+    QFormLayout,
+    QGroupBox,
+    QLineEdit,
+    QPushButton,
+    QVBoxLayout,
+    QWidget,
+)
 
 from .. import _selection
 from .._selection import Selection
@@ -16,20 +27,33 @@ from ..errors import LabError, Rejected
 from ._label import GREY, RED, MessageLabel
 from .feed import Feed
 
-# The countdown shows whole seconds, so it is updated, and the selection is checked, several times per second.
+# The countdown shows whole seconds, so it is updated, and the selection is checked, several times
+# per second.
 CHECK_EVERY_MS = 300
 
 
 class ConfirmDialog(QDialog):
-    """Asks the user to confirm a command. It is not modal, so that the user can still switch something off. Cancelling deselects."""
+    """Asks the user to confirm a command. It is not modal, so that the user can still switch
+    something off. Cancelling deselects.
+    """
 
-    def __init__(self, feed: Feed, question: str, selection: Selection | None, parent: QWidget) -> None:
+    def __init__(
+        self, feed: Feed, question: str, selection: Selection | None, parent: QWidget
+    ) -> None:
         super().__init__(parent)
         self._feed, self._selection = feed, selection
         self._countersigner = ""
         self._failure: Exception | None = None
-        self.question, self.status, self.countersign_status = MessageLabel(), MessageLabel(), MessageLabel()
-        self.name, self.password, self.countersign_button = QLineEdit(), QLineEdit(), QPushButton("Countersign")
+        self.question, self.status, self.countersign_status = (
+            MessageLabel(),
+            MessageLabel(),
+            MessageLabel(),
+        )
+        self.name, self.password, self.countersign_button = (
+            QLineEdit(),
+            QLineEdit(),
+            QPushButton("Countersign"),
+        )
         self.confirm_button, self.cancel_button = QPushButton("Confirm"), QPushButton("Cancel")
         self.setWindowTitle("Confirm the command")
         self.question.say(question)
@@ -54,7 +78,12 @@ class ConfirmDialog(QDialog):
             self._second_user.hide()
         if selection:
             lab = feed.lab
-            feed.poll(self, CHECK_EVERY_MS, lambda: lab._execute(_selection.countersigner(lab._session, selection)), self._checked)
+            feed.poll(
+                self,
+                CHECK_EVERY_MS,
+                lambda: lab._execute(_selection.countersigner(lab._session, selection)),
+                self._checked,
+            )
         timer = QTimer(self)
         timer.timeout.connect(self._refresh)
         timer.start(CHECK_EVERY_MS)
@@ -81,26 +110,38 @@ class ConfirmDialog(QDialog):
 
     def _refresh(self) -> None:
         selection = self._selection
-        left_s = (selection.expires - self._feed.lab.now()).total_seconds() if selection else math.inf
+        left_s = (
+            (selection.expires - self._feed.lab.now()).total_seconds() if selection else math.inf
+        )
         if self._feed.trouble:
             self.status.say("disconnected", RED, self._feed.trouble)
         elif self._failure:
             self.status.complain(self._failure)
         elif selection:
-            # The site decides when the selection has expired, because the local estimate of its time can be two seconds off.
+            # The site decides when the selection has expired, because the local estimate of its
+            # time can be two seconds off.
             self.status.say(f"The selection expires in {max(0, math.ceil(left_s))} s.", GREY)
         else:
             self.status.say("")
-        is_approved = not (selection and selection.needs_countersignature) or bool(self._countersigner)
+        is_approved = not (selection and selection.needs_countersignature) or bool(
+            self._countersigner
+        )
         self.confirm_button.setEnabled(is_approved and not self._feed.trouble and not self._failure)
 
     def _countersign(self) -> None:
-        lab, selection, name, password = self._feed.lab, self._selection, self.name.text().strip(), self.password.text()
+        lab, selection, name, password = (
+            self._feed.lab,
+            self._selection,
+            self.name.text().strip(),
+            self.password.text(),
+        )
         assert selection is not None
         self.password.clear()
         self.countersign_button.setEnabled(False)
         self.countersign_status.say("checking", GREY)
-        self._feed.ask(self, lambda: countersign_as(lab, selection, name, password), self._countersigned)
+        self._feed.ask(
+            self, lambda: countersign_as(lab, selection, name, password), self._countersigned
+        )
 
     def _countersigned(self, result: Exception | None) -> None:
         self.countersign_button.setEnabled(True)
@@ -111,15 +152,26 @@ class ConfirmDialog(QDialog):
         lab, selection = self._feed.lab, self._selection
         if selection and not is_confirmed:
             # If this fails, the selection expires.
-            self._feed.do(self._feed, lambda: lab._execute(_selection.deselect(lab._session, selection)), lambda _: None)
+            self._feed.do(
+                self._feed,
+                lambda: lab._execute(_selection.deselect(lab._session, selection)),
+                lambda _: None,
+            )
         self.deleteLater()
 
 
 def countersign_as(lab: Lab, selection: Selection, name: str, password: str) -> None:
-    """Logs the second user in, countersigns, and logs that user out. The identity of `lab` does not change."""
-    # A client with a token uses TLS or the loopback interface, so this check also protects the password.
+    """Logs the second user in, countersigns, and logs that user out. The identity of `lab` does not
+    change.
+    """
+    # A client with a token uses TLS or the loopback interface, so this check also protects the
+    # password.
     if not lab._settings.token:
-        raise Rejected("the user of this screen is not logged in", "LAB8001", "Run `labkeeper login`, and restart the screen.")
+        raise Rejected(
+            "the user of this screen is not logged in",
+            "LAB8001",
+            "Run `labkeeper login`, and restart the screen.",
+        )
     with Lab(lab.endpoints, token="", timeout=lab._session.timeout) as second:
         second._settings = copy(lab._settings)
         second._settings.token = lab._execute(_selection.log_in(lab._session, name, password))

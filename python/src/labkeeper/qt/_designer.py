@@ -1,4 +1,6 @@
-"""Support for Qt Designer, whose forms pass only a parent to a constructor and then set properties."""
+"""Support for Qt Designer, whose forms pass only a parent to a constructor and then set
+properties.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +19,16 @@ def feed_and_parent(first: FeedOrParent, parent: QWidget | None) -> tuple[Feed, 
     if isinstance(first, Feed):
         return first, parent
     if first is not None and not isinstance(first, QWidget):
-        raise TypeError(f"the first argument of a widget is a Feed or a parent widget, not {first!r}: pass a tag as tag=...")
+        raise TypeError(
+            f"the first argument of a widget is a Feed or a parent widget, not {first!r}: pass a "
+            "tag as tag=..."
+        )
     return Feed.default(), parent if first is None else first
 
 
 def qt_property(kind: type, name: str, *, redraws: bool = False) -> Any:
-    """Returns a Qt property that is stored in the attribute `_NAME`. If the widget has a method `_set_NAME`, that method stores it.
+    """Returns a Qt property that is stored in the attribute `_NAME`. If the widget has a method
+    `_set_NAME`, that method stores it.
 
     With `redraws`, the widget shows its tag again after a change.
     """

@@ -1,4 +1,6 @@
-"""Texts for values, and a plain-text label to show them. By default, Qt would interpret a device's "<b>" as markup."""
+"""Texts for values, and a plain-text label to show them. By default, Qt would interpret a device's
+"<b>" as markup.
+"""
 
 import html
 
@@ -19,7 +21,8 @@ class MessageLabel(QLabel):
         self._shown = ("", "", "")
 
     def say(self, text: str, colour: str = "", tip: str = "") -> None:
-        """Sets the text, colour and tooltip. It updates only what has changed, because each change causes a layout pass.
+        """Sets the text, colour and tooltip. It updates only what has changed, because each change
+        causes a layout pass.
 
         Args:
             text: Plain text, without markup.
@@ -59,7 +62,13 @@ def value_text(reading: Reading, value: Value | None, spec: str) -> str:
         return reading.labels[value]
     if isinstance(value, bool):
         return "on" if value else "off"
-    return "" if value is None else _format_number(value, spec) if isinstance(value, float) else str(value)
+    return (
+        ""
+        if value is None
+        else _format_number(value, spec)
+        if isinstance(value, float)
+        else str(value)
+    )
 
 
 def state_name(reading: Reading | None, is_on: bool, on_text: str, off_text: str) -> str:

@@ -1,4 +1,6 @@
-"""The base of the plots: a pyqtgraph widget with a linear or logarithmic y axis, and a legend below it."""
+"""The base of the plots: a pyqtgraph widget with a linear or logarithmic y axis, and a legend below
+it.
+"""
 
 from __future__ import annotations
 
@@ -22,18 +24,24 @@ OMITTED_NOTE = "values \N{LESS-THAN OR EQUAL TO} 0 not shown"
 
 
 class Plot(QWidget):
-    """`plot` is the pyqtgraph widget. A click on an entry of the `legend` hides or shows its curve. `status` shows a failed query."""
+    """`plot` is the pyqtgraph widget. A click on an entry of the `legend` hides or shows its curve.
+    `status` shows a failed query.
+    """
 
     log: bool = qt_property(bool, "log")
 
-    def __init__(self, feed: FeedOrParent, log: bool, parent: QWidget | None, x_axis: Any = None) -> None:
+    def __init__(
+        self, feed: FeedOrParent, log: bool, parent: QWidget | None, x_axis: Any = None
+    ) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
         self._feed = feed
         self._curves: dict[str, Any] = {}
         self._omitted: Container[str] = ()
         axes = {"left": ValueAxis("left"), "bottom": x_axis or pyqtgraph.AxisItem("bottom")}
-        self.plot: Any = pyqtgraph.PlotWidget(axisItems=axes, background=self.palette().base().color())
+        self.plot: Any = pyqtgraph.PlotWidget(
+            axisItems=axes, background=self.palette().base().color()
+        )
         self.plot.showGrid(x=True, y=True, alpha=0.15)
         self.plot.getPlotItem().setContentsMargins(4, 10, 12, 4)
         for axis in axes.values():
@@ -59,7 +67,10 @@ class Plot(QWidget):
     def _replace_curves(self, tags: Iterable[str]) -> dict[str, Any]:
         for curve in self._curves.values():
             self.plot.removeItem(curve)
-        self._curves = {tag: self.plot.plot(name=tag, pen=COLOURS[n % len(COLOURS)], connect="finite") for n, tag in enumerate(tags)}
+        self._curves = {
+            tag: self.plot.plot(name=tag, pen=COLOURS[n % len(COLOURS)], connect="finite")
+            for n, tag in enumerate(tags)
+        }
         self._show_legend(())
         return self._curves
 
@@ -72,7 +83,9 @@ class Plot(QWidget):
         return self._feed.problem(tag) or (reading.unit if reading is not None else "")
 
     def _show_legend(self, omitted: Container[str]) -> None:
-        """Shows each tag with its unit, or with the reason why it has no good value. The tags in `omitted` also get a note."""
+        """Shows each tag with its unit, or with the reason why it has no good value. The tags in
+        `omitted` also get a note.
+        """
         self._omitted = omitted
         devices = {tag.rpartition("/")[0] for tag in self._curves}
         shared = devices.pop() if len(devices) == 1 and len(self._curves) > 1 else ""
@@ -83,16 +96,26 @@ class Plot(QWidget):
             name, note = tag.removeprefix(f"{shared}/"), ", ".join(filter(None, notes))
             text = html.escape(f"{name} ({note})" if note else name)
             colour = pyqtgraph.mkPen(curve.opts["pen"]).color().name()
-            style = f"text-decoration: none; color: {self.palette().text().color().name() if curve.isVisible() else GREY}"
+            style = (
+                "text-decoration: none; color: "
+                f"{self.palette().text().color().name() if curve.isVisible() else GREY}"
+            )
             symbol = "\N{BLACK SQUARE}" if curve.isVisible() else "\N{WHITE SQUARE}"
-            entries.append(f'<a href="{tag}" style="{style}"><nobr><span style="color: {colour}">{symbol}</span> {text}</nobr></a>')
+            entries.append(
+                f'<a href="{tag}" style="{style}"><nobr><span style="color: '
+                f'{colour}">{symbol}</span> {text}</nobr></a>'
+            )
         self.legend.setText(" &nbsp; ".join(entries) or "(no tag)")
 
 
 class ValueAxis(pyqtgraph.AxisItem):  # type: ignore[misc]
-    """An axis with readable logarithmic ticks. The ticks of pyqtgraph overlap on a wide range, and are missing on a narrow one."""
+    """An axis with readable logarithmic ticks. The ticks of pyqtgraph overlap on a wide range, and
+    are missing on a narrow one.
+    """
 
-    def logTickValues(self, low: float, high: float, size: float, stdTicks: object) -> list[tuple[float | None, list[float]]]:
+    def logTickValues(
+        self, low: float, high: float, size: float, stdTicks: object
+    ) -> list[tuple[float | None, list[float]]]:
         return [(None, log_ticks(low, high))]
 
     def logTickStrings(self, values: list[float], scale: float, spacing: float | None) -> list[str]:
@@ -100,7 +123,9 @@ class ValueAxis(pyqtgraph.AxisItem):  # type: ignore[misc]
 
 
 def log_ticks(low: float, high: float) -> list[float]:
-    """Returns about three to ten round positions on a logarithmic axis. All numbers are exponents of ten."""
+    """Returns about three to ten round positions on a logarithmic axis. All numbers are exponents
+    of ten.
+    """
     # Zooming out can exceed the range of a float.
     low, high = max(low, -300), min(high, 300)
     if high - low < 1e-9:
@@ -108,15 +133,27 @@ def log_ticks(low: float, high: float) -> list[float]:
     if high - low < 1:
         width = 10**high - 10**low
         power = 10 ** math.floor(math.log10(width / 3))
-        step = next(power * factor for factor in (5, 2, 1) if power * factor <= width / 3 or factor == 1)
-        return [math.log10(n * step) for n in range(math.ceil(10**low / step), math.floor(10**high / step) + 1)]
+        step = next(
+            power * factor for factor in (5, 2, 1) if power * factor <= width / 3 or factor == 1
+        )
+        return [
+            math.log10(n * step)
+            for n in range(math.ceil(10**low / step), math.floor(10**high / step) + 1)
+        ]
     factors = (1, 2, 5) if high - low < 3 else (1,)
     decades = range(math.floor(low), math.ceil(high) + 1, math.ceil((high - low) / 10))
-    return [tick for decade in decades for factor in factors if low <= (tick := decade + math.log10(factor)) <= high]
+    return [
+        tick
+        for decade in decades
+        for factor in factors
+        if low <= (tick := decade + math.log10(factor)) <= high
+    ]
 
 
 def drawable(values: Array, log: bool) -> tuple[Array, bool]:
-    """Replaces the values that a logarithmic axis cannot show with NaN, which breaks the line. Also returns whether there were any."""
+    """Replaces the values that a logarithmic axis cannot show with NaN, which breaks the line. Also
+    returns whether there were any.
+    """
     if not log:
         return values, False
     is_omitted = values <= 0

@@ -1,4 +1,6 @@
-"""Gives the curves of each unit their own y axis. Each further unit gets a view that overlays the plot's own, and shares its x axis."""
+"""Gives the curves of each unit their own y axis. Each further unit gets a view that overlays the
+plot's own, and shares its x axis.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +11,8 @@ import pyqtgraph
 
 from ._plot import ValueAxis
 
-# The cell of the first added axis in the layout of a `PlotItem`. Its own right axis is in the column before it.
+# The cell of the first added axis in the layout of a `PlotItem`. Its own right axis is in the
+# column before it.
 _ROW, _FIRST_COLUMN = 2, 3
 
 
@@ -23,7 +26,9 @@ class UnitAxes:
         plot_item.getViewBox().sigResized.connect(self._align)
 
     def arrange(self, units: dict[Any, str], log: bool) -> None:
-        """Moves each curve to the axis of its unit. A curve that is not listed stays on the left axis."""
+        """Moves each curve to the axis of its unit. A curve that is not listed stays on the left
+        axis.
+        """
         if (units, log) == (self._units, self._log):
             return
         self._remove_added_axes()
@@ -34,8 +39,16 @@ class UnitAxes:
             curves = [curve for curve in units if units[curve] == unit]
             axis = self.by_unit[unit] = self._add_axis(unit, curves, left) if number else left
             # The label has the colour of a curve that is alone on its axis.
-            pen = pyqtgraph.mkPen(curves[0].opts["pen"]) if len(curves) == 1 and len(units) > 1 else left.textPen()
-            axis.setLabel(f'<span style="color: {pen.color().name()}">{html.escape(unit)}</span>' if unit else None)
+            pen = (
+                pyqtgraph.mkPen(curves[0].opts["pen"])
+                if len(curves) == 1 and len(units) > 1
+                else left.textPen()
+            )
+            axis.setLabel(
+                f'<span style="color: {pen.color().name()}">{html.escape(unit)}</span>'
+                if unit
+                else None
+            )
         self._align()
 
     def _add_axis(self, unit: str, curves: list[Any], left: Any) -> Any:

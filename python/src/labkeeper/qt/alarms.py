@@ -3,17 +3,33 @@
 from __future__ import annotations
 
 from qtpy.QtGui import QColor
-from qtpy.QtWidgets import QGridLayout, QHeaderView, QLineEdit, QPushButton, QTreeWidget, QTreeWidgetItem, QWidget
+from qtpy.QtWidgets import (
+    QGridLayout,
+    QHeaderView,
+    QLineEdit,
+    QPushButton,
+    QTreeWidget,
+    QTreeWidgetItem,
+    QWidget,
+)
 
 from ..types import Alarm, _format_number
 from ._designer import FeedOrParent, feed_and_parent, qt_property
 from ._label import GREY, MessageLabel, as_tip
 
-# The polling interval is half a second, because an operator expects to see an alarm within one second.
+# The polling interval is half a second, because an operator expects to see an alarm within one
+# second.
 POLL_EVERY_MS = 500
-# The background and text colour of each priority. The priority is also written out, so no information depends on colour vision.
-COLOURS = {"critical": ("#c62828", "white"), "high": ("#f07c1e", "black"), "medium": ("#f2c230", "black"), "low": ("#6fb1e8", "black")}
-# The opacity, out of 255, of the row of an alarm that needs an acknowledgement. Text stays legible in light and dark themes.
+# The background and text colour of each priority. The priority is also written out, so no
+# information depends on colour vision.
+COLOURS = {
+    "critical": ("#c62828", "white"),
+    "high": ("#f07c1e", "black"),
+    "medium": ("#f2c230", "black"),
+    "low": ("#6fb1e8", "black"),
+}
+# The opacity, out of 255, of the row of an alarm that needs an acknowledgement. Text stays legible
+# in light and dark themes.
 ROW_ALPHA = 45
 _SILENCED = {"shelved": "shelved", "suppressed": "suppressed", "out_of_service": "out of service"}
 
@@ -24,7 +40,8 @@ class AlarmList(QWidget):
     An active alarm has the colour of its priority. An unacknowledged alarm is bold.
 
     Args:
-        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the
+            parent here.
         prefix: Lists only the alarms whose name begins with this text.
         parent: The parent widget.
 
@@ -34,12 +51,19 @@ class AlarmList(QWidget):
 
     prefix: str = qt_property(str, "prefix")
 
-    def __init__(self, feed: FeedOrParent = None, prefix: str = "", parent: QWidget | None = None) -> None:
+    def __init__(
+        self, feed: FeedOrParent = None, prefix: str = "", parent: QWidget | None = None
+    ) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
         self._feed, self._prefix = feed, prefix
         self.alarms: list[Alarm] = []
-        self.table, self.comment, self.button, self.status = QTreeWidget(), QLineEdit(), QPushButton("Acknowledge"), MessageLabel()
+        self.table, self.comment, self.button, self.status = (
+            QTreeWidget(),
+            QLineEdit(),
+            QPushButton("Acknowledge"),
+            MessageLabel(),
+        )
         self.table.setHeaderLabels(["Priority", "Alarm", "State", "Since", "Message", "What to do"])
         self.table.setRootIsDecorated(False)
         self.table.setUniformRowHeights(True)
@@ -65,15 +89,27 @@ class AlarmList(QWidget):
         feed.poll(self, POLL_EVERY_MS, feed.lab.alarms, self._show)
 
     def _selected(self) -> Alarm | None:
-        return next((self.alarms[self.table.indexOfTopLevelItem(row)] for row in self.table.selectedItems()), None)
+        return next(
+            (
+                self.alarms[self.table.indexOfTopLevelItem(row)]
+                for row in self.table.selectedItems()
+            ),
+            None,
+        )
 
     def _enable(self) -> None:
         alarm = self._selected()
-        self.button.setEnabled(self.table.isEnabled() and alarm is not None and not alarm.acknowledged)
-        self.reset_button.setEnabled(self.table.isEnabled() and alarm is not None and alarm.state == "latched")
+        self.button.setEnabled(
+            self.table.isEnabled() and alarm is not None and not alarm.acknowledged
+        )
+        self.reset_button.setEnabled(
+            self.table.isEnabled() and alarm is not None and alarm.state == "latched"
+        )
 
     def _connection_changed(self, trouble: str) -> None:
-        """Marks the list as outdated at once. The query in progress fails only after the lab's timeout."""
+        """Marks the list as outdated at once. The query in progress fails only after the lab's
+        timeout.
+        """
         if trouble:
             self._show(ConnectionError(trouble))
 
@@ -88,7 +124,9 @@ class AlarmList(QWidget):
         self._enable()
 
     def _fill(self, alarms: list[Alarm]) -> None:
-        """Refills the list. The selection follows its occurrence, so an operator never acknowledges an alarm that moved into its row."""
+        """Refills the list. The selection follows its occurrence, so an operator never acknowledges
+        an alarm that moved into its row.
+        """
         selected, scrolled = self._selected(), self.table.verticalScrollBar().value()
         self.table.clearSelection()
         self.table.clear()
@@ -99,7 +137,9 @@ class AlarmList(QWidget):
             if selected and (selected.name, selected.occurrence) == (alarm.name, alarm.occurrence):
                 self.table.setCurrentItem(row)
         self.table.verticalScrollBar().setValue(scrolled)
-        empty = f"no alarms whose names start with {self._prefix!r}" if self._prefix else "no alarms"
+        empty = (
+            f"no alarms whose names start with {self._prefix!r}" if self._prefix else "no alarms"
+        )
         self.status.say("" if alarms else empty, GREY)
 
     def _acknowledge(self) -> None:
@@ -121,16 +161,24 @@ class AlarmList(QWidget):
 
 
 def message(alarm: Alarm) -> str:
-    """Describes the alarm's cause. The site's text is in the present tense, also after the condition has ended."""
+    """Describes the alarm's cause. The site's text is in the present tense, also after the
+    condition has ended.
+    """
     value = (
-        _format_number(alarm.value, ".5g") if isinstance(alarm.value, float) else "" if alarm.value is None else str(alarm.value).lower()
+        _format_number(alarm.value, ".5g")
+        if isinstance(alarm.value, float)
+        else ""
+        if alarm.value is None
+        else str(alarm.value).lower()
     )
     text = alarm.text or (value and f"Last reported: {value} {alarm.unit}".rstrip())
     return text if alarm.active else f"Ended: {alarm.text}" if alarm.text else "Ended"
 
 
 def advice(alarm: Alarm) -> str:
-    """Returns the advice for the operator. The configured guidance applies only while the condition is active."""
+    """Returns the advice for the operator. The configured guidance applies only while the condition
+    is active.
+    """
     if alarm.state in _SILENCED:
         return f"Nothing while the alarm is {_SILENCED[alarm.state]}."
     if alarm.state == "latched_unacknowledged":
@@ -141,12 +189,23 @@ def advice(alarm: Alarm) -> str:
         return "Acknowledge the alarm."
     if alarm.chattering:
         return f"{alarm.guidance} The condition keeps changing, and may have ended.".lstrip()
-    return alarm.guidance or ("Find the cause." if alarm.acknowledged else "Find the cause, and acknowledge the alarm.")
+    return alarm.guidance or (
+        "Find the cause." if alarm.acknowledged else "Find the cause, and acknowledge the alarm."
+    )
 
 
 def _row(alarm: Alarm) -> QTreeWidgetItem:
     since = f"{alarm.raised.astimezone():%Y-%m-%d %H:%M:%S}" if alarm.raised else ""
-    row = QTreeWidgetItem([alarm.priority, alarm.name, alarm.state.replace("_", " "), since, message(alarm), advice(alarm)])
+    row = QTreeWidgetItem(
+        [
+            alarm.priority,
+            alarm.name,
+            alarm.state.replace("_", " "),
+            since,
+            message(alarm),
+            advice(alarm),
+        ]
+    )
     is_silenced = alarm.state in _SILENCED
     colours = COLOURS.get(alarm.priority) if alarm.active and not is_silenced else None
     font = row.font(0)

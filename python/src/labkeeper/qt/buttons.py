@@ -1,4 +1,6 @@
-"""Controls that send a command with one click: a switch, a choice of labels, and a button for an action."""
+"""Controls that send a command with one click: a switch, a choice of labels, and a button for an
+action.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ _SWITCH_STYLE = """
 QPushButton {{ border: 1px solid palette(mid); background: palette(base); color: {grey}; padding: 3px 4px; min-width: 3em }}
 QPushButton:focus {{ border-color: palette(highlight) }}
 QPushButton:checked {{ {checked} }}
-"""
+"""  # noqa: E501
 _ON_STYLE, _OFF_STYLE = (f"background: {colour}; color: white" for colour in (GREEN, "#5b6470"))
 # The last reading stays filled. Otherwise the other button would look like the selected one.
 _STALE_STYLE = "background: #a8adb4; color: black; border-style: dashed"
@@ -33,15 +35,22 @@ class _StateControl(CommandWidget):
         setpoint = reading.setpoint
         if setpoint and setpoint.state == "verified":
             # The device may have changed the value by itself since.
-            return "" if setpoint.value == reading.value else f"last set to {self._describe(reading, setpoint.value)}", GREY
+            return (
+                ""
+                if setpoint.value == reading.value
+                else f"last set to {self._describe(reading, setpoint.value)}",
+                GREY,
+            )
         return super()._idle_status(reading)
 
 
 class Switch(_StateControl):
-    """Switches a tag off and on. There is one button for each state, so the meaning of a click does not depend on the reading.
+    """Switches a tag off and on. There is one button for each state, so the meaning of a click does
+    not depend on the reading.
 
     Args:
-        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the
+            parent here.
         tag: The setpoint with two states.
         reason: The reason of its commands, for the audit log.
         parent: The parent widget.
@@ -93,7 +102,11 @@ class Switch(_StateControl):
         if (reading := self._reading_or_error()) is None:
             return
         if reading.unit and reading.type != "bool" and not reading.labels:
-            self._show_error(ValueError(f"not sent: a switch cannot set a value in {reading.unit}; use a SetpointField"))
+            self._show_error(
+                ValueError(
+                    f"not sent: a switch cannot set a value in {reading.unit}; use a SetpointField"
+                )
+            )
         else:
             self._send(is_on if reading.type == "bool" else int(is_on))
 
@@ -102,19 +115,27 @@ class Switch(_StateControl):
 
     def _show_control(self, reading: Reading | None) -> None:
         state = None if reading is None or reading.value is None else bool(reading.value)
-        for button, value, style in ((self.off_button, False, _OFF_STYLE), (self.on_button, True, _ON_STYLE)):
+        for button, value, style in (
+            (self.off_button, False, _OFF_STYLE),
+            (self.on_button, True, _ON_STYLE),
+        ):
             button.setText(_literal(self._describe(reading, value)))
             button.setChecked(state == value)
-            sheet = _SWITCH_STYLE.format(grey=GREY, checked=style if reading is not None and reading.is_good else _STALE_STYLE)
+            sheet = _SWITCH_STYLE.format(
+                grey=GREY,
+                checked=style if reading is not None and reading.is_good else _STALE_STYLE,
+            )
             if sheet != button.styleSheet():
                 button.setStyleSheet(sheet)
 
 
 class Choice(_StateControl):
-    """Sets a tag to one of its labels. It is a button with a menu, because the mouse wheel would operate a combo box by accident.
+    """Sets a tag to one of its labels. It is a button with a menu, because the mouse wheel would
+    operate a combo box by accident.
 
     Args:
-        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the
+            parent here.
         tag: A setpoint with `labels`.
         reason: The reason of its commands, for the audit log.
         parent: The parent widget.
@@ -125,7 +146,13 @@ class Choice(_StateControl):
     """
 
     def __init__(
-        self, feed: FeedOrParent = None, tag: str = "", reason: str = "", parent: QWidget | None = None, *, confirm: bool = False
+        self,
+        feed: FeedOrParent = None,
+        tag: str = "",
+        reason: str = "",
+        parent: QWidget | None = None,
+        *,
+        confirm: bool = False,
     ) -> None:
         super().__init__(feed, reason, confirm, parent)
         self._labels: Mapping[int, str] = {}
@@ -155,8 +182,12 @@ class Choice(_StateControl):
                 action.setData(str(code))
                 self.menu.addAction(action)
         self.button.setEnabled(bool(labels))
-        self.button.setText(_literal(value_text(reading, reading.value, ".5g")) if reading is not None else "")
-        sheet = "" if reading is not None and reading.is_good else f"QPushButton {{ color: {GREY} }}"
+        self.button.setText(
+            _literal(value_text(reading, reading.value, ".5g")) if reading is not None else ""
+        )
+        sheet = (
+            "" if reading is not None and reading.is_good else f"QPushButton {{ color: {GREY} }}"
+        )
         if sheet != self.button.styleSheet():
             self.button.setStyleSheet(sheet)
 
@@ -164,10 +195,12 @@ class Choice(_StateControl):
 class ActionButton(CommandWidget):
     """Runs an action, and shows its progress. The button is disabled until the action ends.
 
-    `stop_button` appears meanwhile. It withdraws an action that has not started, and stops a long action at its next step.
+    `stop_button` appears meanwhile. It withdraws an action that has not started, and stops a long
+    action at its next step.
 
     Args:
-        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the
+            parent here.
         tag: The action.
         text: The button's text. The default is made from the action's name.
         reason: The reason of its commands, for the audit log.
@@ -251,7 +284,11 @@ class ActionButton(CommandWidget):
         return lab._execute(start(lab._session, tag, value, self.arguments, self._reason, key))
 
     def _question(self, reading: Reading, value: Value | None) -> str:
-        return f"Run {reading.tag}?" if value is None else f"Run {reading.tag} with {self._describe(reading, value)}?"
+        return (
+            f"Run {reading.tag}?"
+            if value is None
+            else f"Run {reading.tag} with {self._describe(reading, value)}?"
+        )
 
     def _is_behind(self, reading: Reading) -> bool:
         return False  # An action has no setpoint.
@@ -260,7 +297,9 @@ class ActionButton(CommandWidget):
         return self._last_state, ""
 
     def _show_control(self, reading: Reading | None) -> None:
-        self.button.setText(_literal(self._text or self._tag.rpartition("/")[2].replace("_", " ").capitalize()))
+        self.button.setText(
+            _literal(self._text or self._tag.rpartition("/")[2].replace("_", " ").capitalize())
+        )
         self.button.setEnabled(not self._progress)
         self.stop_button.setVisible(bool(self._progress) and self._running is not None)
 

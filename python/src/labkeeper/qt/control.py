@@ -15,17 +15,20 @@ from ._label import GREY, RED, MessageLabel
 
 # A user who requests control waits half a minute anyway, so one more second does not matter.
 POLL_EVERY_MS = 1_000
-# The lock is renewed every four seconds, so a loss is shown within that time. The remaining eight seconds outlast two failovers.
+# The lock is renewed every four seconds, so a loss is shown within that time. The remaining eight
+# seconds outlast two failovers.
 HOLD_S = 12
 TAKE, GIVE, ASK = "Take control", "Give control back", "Ask for control"
 _LOCK_HELD = "LAB3040"
 
 
 class ControlButton(QWidget):
-    """The control lock of a scope, for all widgets of the feed's lab. `status` shows its holder, a request for it, or how it was lost.
+    """The control lock of a scope, for all widgets of the feed's lab. `status` shows its holder, a
+    request for it, or how it was lost.
 
     Args:
-        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the
+            parent here.
         scope: "SEGMENT/DEVICE", "segment/NAME" or "group/NAME".
         reason: The reason, which other users see.
         parent: The parent widget.
@@ -37,7 +40,13 @@ class ControlButton(QWidget):
     scope: str = qt_property(str, "scope")
     reason: str = qt_property(str, "reason")
 
-    def __init__(self, feed: FeedOrParent = None, scope: str = "", reason: str = "", parent: QWidget | None = None) -> None:
+    def __init__(
+        self,
+        feed: FeedOrParent = None,
+        scope: str = "",
+        reason: str = "",
+        parent: QWidget | None = None,
+    ) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
         self._feed, self._scope, self._reason = feed, "", reason
@@ -60,7 +69,9 @@ class ControlButton(QWidget):
 
     def _set_scope(self, scope: str) -> None:
         if self._next_action == GIVE:
-            raise RuntimeError(f"the scope cannot change while this button holds the control lock of {self._scope}")
+            raise RuntimeError(
+                f"the scope cannot change while this button holds the control lock of {self._scope}"
+            )
         self._scope = scope and scope_of(scope)
         self.button.setEnabled(bool(scope))
         self.status.say("" if scope else "no scope", GREY)
@@ -71,7 +82,9 @@ class ControlButton(QWidget):
         self._feed.do(self, operations[self._next_action], self._done)
 
     def _take(self) -> tuple[str, str]:
-        self._control = self._exit_stack.enter_context(self._feed.lab.control(self._scope, reason=self._reason, hold=HOLD_S))
+        self._control = self._exit_stack.enter_context(
+            self._feed.lab.control(self._scope, reason=self._reason, hold=HOLD_S)
+        )
         return GIVE, "you have control"
 
     def _release(self) -> tuple[str, str]:
@@ -97,7 +110,9 @@ class ControlButton(QWidget):
         self.button.setEnabled(True)
 
     def _connection_changed(self, trouble: str) -> None:
-        """Shows a lost connection at once. The query in progress fails only after the lab's timeout."""
+        """Shows a lost connection at once. The query in progress fails only after the lab's
+        timeout.
+        """
         if trouble:
             self._show(ConnectionError(trouble))
 
@@ -112,13 +127,21 @@ class ControlButton(QWidget):
             self.status.say("disconnected", GREY, str(result))
         elif self._next_action == GIVE and self._control:
             requester = self._control.asked_by
-            self.status.say(f"{requester} asks for control" if requester else "you have control", RED if requester else "")
+            self.status.say(
+                f"{requester} asks for control" if requester else "you have control",
+                RED if requester else "",
+            )
         elif self._next_action == ASK and not result:
             self._done((TAKE, ""))
         elif not self._has_error:
-            self.status.say(next((_describe(holder) for holder in result if holder.scope == self._scope), ""))
+            self.status.say(
+                next((_describe(holder) for holder in result if holder.scope == self._scope), "")
+            )
 
 
 def _describe(holder: Holder) -> str:
-    reason, asked = holder.reason and f": {holder.reason}", holder.asked_by and f" ({holder.asked_by} has asked for it)"
+    reason, asked = (
+        holder.reason and f": {holder.reason}",
+        holder.asked_by and f" ({holder.asked_by} has asked for it)",
+    )
     return f"{holder.name} has control{reason}{asked}"

@@ -2,8 +2,9 @@
 
     the tag's summary changes ─► worker thread: fetch the array, reduce it to a few thousand points ─► GUI thread: draw
 
-Each curve has its own worker, which runs one job at a time. Changes that arrive during a job result in one more job.
-"""
+Each curve has its own worker, which runs one job at a time. Changes that arrive during a job result
+in one more job.
+"""  # noqa: E501
 
 from __future__ import annotations
 
@@ -22,7 +23,8 @@ from ._designer import FeedOrParent, qt_property
 from ._label import GREY
 from ._plot import COLOURS, Plot, drawable
 
-# Longer arrays are drawn as the minimum and maximum of this many intervals. That is about one interval per pixel of a wide window.
+# Longer arrays are drawn as the minimum and maximum of this many intervals. That is about one
+# interval per pixel of a wide window.
 INTERVALS = 2_000
 # The delay before a failed transfer is repeated. A takeover takes about as long.
 RETRY_AFTER_MS = 2_000
@@ -38,14 +40,17 @@ class _Data:
 
 
 class Curve(Plot):
-    """Plots the latest array of a tag against its x tag, or against the index. The curve is grey while the tag is not good.
+    """Plots the latest array of a tag against its x tag, or against the index. The curve is grey
+    while the tag is not good.
 
-    A tag that is read only on request does not become stale. Its legend shows the time of the measurement.
+    A tag that is read only on request does not become stale. Its legend shows the time of the
+    measurement.
 
     `x_values` and `y_values` are the complete arrays. `updated` is emitted after each redraw.
 
     Args:
-        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the
+            parent here.
         tag: An array tag with one dimension.
         parent: The parent widget.
         log: Makes the y axis logarithmic.
@@ -57,7 +62,14 @@ class Curve(Plot):
     updated = Signal()
     tag: str = qt_property(str, "tag")
 
-    def __init__(self, feed: FeedOrParent = None, tag: str = "", parent: QWidget | None = None, *, log: bool = False) -> None:
+    def __init__(
+        self,
+        feed: FeedOrParent = None,
+        tag: str = "",
+        parent: QWidget | None = None,
+        *,
+        log: bool = False,
+    ) -> None:
         super().__init__(feed, log, parent)
         self._tag = ""
         self._worker = ThreadPoolExecutor(1, "labkeeper curve")
@@ -81,7 +93,8 @@ class Curve(Plot):
         return self._data.y if self._data else np.empty(0)
 
     def measure(self) -> None:
-        """Has the device read the array and its x values. It returns at once. A tag without `poll` is read only on such a request.
+        """Has the device read the array and its x values. It returns at once. A tag without `poll`
+        is read only on such a request.
 
         Examples:
             >>> curve = Curve(feed, "hall/spec/spectrum")
@@ -114,16 +127,27 @@ class Curve(Plot):
             self._fetch_again()
 
     def _problem(self) -> str:
-        """Age alone is no problem of a requested measurement. Any other cause of staleness comes with an explanation."""
+        """Age alone is no problem of a requested measurement. Any other cause of staleness comes
+        with an explanation.
+        """
         reading = self._feed.reading(self._tag)
-        is_only_old = reading is not None and reading.is_on_request and reading.quality == "uncertain:stale" and not reading.why
+        is_only_old = (
+            reading is not None
+            and reading.is_on_request
+            and reading.quality == "uncertain:stale"
+            and not reading.why
+        )
         return "" if is_only_old else self._feed.problem(self._tag)
 
     def _note(self, tag: str) -> str:
         reading = self._feed.reading(tag)
         if reading is None or reading.time is None or not reading.is_on_request or self._problem():
             return super()._note(tag)
-        return f"{reading.unit}, measured {reading.time.astimezone():%Y-%m-%d %H:%M:%S}".removeprefix(", ")
+        return (
+            f"{reading.unit}, measured {reading.time.astimezone():%Y-%m-%d %H:%M:%S}".removeprefix(
+                ", "
+            )
+        )
 
     def _show_quality(self) -> None:
         for curve in self._curves.values():
@@ -146,7 +170,12 @@ class Curve(Plot):
         measure, fetch = self._wants_measure, self._wants_array or self._wants_measure
         if self._is_busy or not self._tag or not (fetch or (self._wants_redraw and self._data)):
             return
-        self._is_busy, self._wants_array, self._wants_measure, self._wants_redraw = True, False, False, False
+        self._is_busy, self._wants_array, self._wants_measure, self._wants_redraw = (
+            True,
+            False,
+            False,
+            False,
+        )
         self._drawn_range = visible = self._visible_range()
         lab, tag, log, known = self._feed.lab, self._tag, self._log, self._data
 
@@ -160,7 +189,8 @@ class Curve(Plot):
     def _job_done(self, tag: str, result: tuple[_Data, Array, Array, bool] | Exception) -> None:
         self._is_busy = False
         if tag == self._tag:
-            # A redraw of the old array must not hide the error of the transfer that should have replaced it.
+            # A redraw of the old array must not hide the error of the transfer that should have
+            # replaced it.
             if isinstance(result, Exception) or result[0] is not self._data:
                 self.status.setVisible(isinstance(result, Exception))
             self._show_quality()
@@ -195,7 +225,9 @@ def _fetch(lab: Lab, tag: str, measure: bool) -> _Data:
 
 
 def reduce(x: Array, y: Array, visible: Range | None = None) -> tuple[Array, Array]:
-    """Returns at most `2 * INTERVALS` points of the visible part of a curve. The extremes of each interval are kept, so no peak is lost."""
+    """Returns at most `2 * INTERVALS` points of the visible part of a curve. The extremes of each
+    interval are kept, so no peak is lost.
+    """
     if visible is not None and len(y) > 2 * INTERVALS:
         inside = np.flatnonzero((x >= visible[0]) & (x <= visible[1]))
         if len(inside):

@@ -30,26 +30,31 @@ from ..errors import Expired, LabError
 from ..tables import Update
 from ..types import Reading
 
-# The GUI thread takes updates twenty times per second. That is twice per update of a default watch, and faster than a user can read.
+# The GUI thread takes updates twenty times per second. That is twice per update of a default watch,
+# and faster than a user can read.
 TAKE_EVERY_MS = 50
 # The delay before retrying a watch that was refused or found no node at its start.
 RETRY_AFTER_S = 1.0
-# A new widget restarts the watch. If that takes as long as a running watch needs to detect a lost node, the values are marked as well.
+# A new widget restarts the watch. If that takes as long as a running watch needs to detect a lost
+# node, the values are marked as well.
 RESTART_MAX_S = READ_TIMEOUT_S + RECONNECT_S
 _NO_NODE = "no node answers"
-# An operation that has been queued for longer than a failover plus a takeover is dropped, because the user may not want it any more.
+# An operation that has been queued for longer than a failover plus a takeover is dropped, because
+# the user may not want it any more.
 QUEUED_MAX_S = 5.0
 # Allows concurrent queries for alarms, control locks, a command and a history.
 QUERIES_MAX = 4
 
-# Names are validated here, because one malformed name would make the node refuse the watch that all widgets share.
+# Names are validated here, because one malformed name would make the node refuse the watch that all
+# widgets share.
 _NAME = "[A-Za-z0-9][A-Za-z0-9_.-]{0,63}"
 
 Done = Callable[[Any], object]
 
 
 class Feed(QObject):
-    """Watches the tags that its widgets show. `trouble` is the reason why there are no values, or empty. `troubleChanged` emits it.
+    """Watches the tags that its widgets show. `trouble` is the reason why there are no values, or
+    empty. `troubleChanged` emits it.
 
     Args:
         lab: The blocking client.
@@ -74,7 +79,10 @@ class Feed(QObject):
         self._subscribers: dict[str, list[_Subscriber]] = {}
         self._due: set[_Subscriber] = set()
         self._results: deque[tuple[QObject, Done, Future[Any]]] = deque()
-        self._operations, self._queries = ThreadPoolExecutor(1, "labkeeper operation"), ThreadPoolExecutor(QUERIES_MAX, "labkeeper query")
+        self._operations, self._queries = (
+            ThreadPoolExecutor(1, "labkeeper operation"),
+            ThreadPoolExecutor(QUERIES_MAX, "labkeeper query"),
+        )
         self._timer = QTimer(self)
         self._timer.timeout.connect(self._take)
         self._timer.start(TAKE_EVERY_MS)
@@ -85,7 +93,8 @@ class Feed(QObject):
 
     @staticmethod
     def default() -> Feed:
-        """Returns the feed for widgets that were created without one. That is the only open feed, or else a new one for `Lab()`.
+        """Returns the feed for widgets that were created without one. That is the only open feed,
+        or else a new one for `Lab()`.
 
         Examples:
             >>> Feed.default() is feed
@@ -93,11 +102,15 @@ class Feed(QObject):
         """
         feeds = [feed for feed in _feeds if not feed._reader.stopped.is_set()]
         if len(feeds) > 1:
-            raise RuntimeError("several feeds are open, so a widget could operate the wrong site: pass a feed to each widget")
+            raise RuntimeError(
+                "several feeds are open, so a widget could operate the wrong site: pass a feed to "
+                "each widget"
+            )
         return feeds[0] if feeds else Feed(Lab(), parent=QCoreApplication.instance())
 
     def subscribe(self, tag: str, show: Callable[[str], object], *, hidden: bool = False) -> None:
-        """Calls a widget's method whenever a tag is updated, while the widget exists and is visible.
+        """Calls a widget's method whenever a tag is updated, while the widget exists and is
+        visible.
 
         Args:
             tag: One tag, not a glob.
@@ -119,7 +132,8 @@ class Feed(QObject):
         self._due.add(subscriber)
 
     def reading(self, tag: str) -> Reading | None:
-        """Returns the newest reading of a subscribed tag. If there is none, `problem` returns the reason.
+        """Returns the newest reading of a subscribed tag. If there is none, `problem` returns the
+        reason.
 
         Args:
             tag: A subscribed tag.
@@ -148,10 +162,17 @@ class Feed(QObject):
         reading = self.reading(tag)
         if reading is not None:
             return reading.quality.partition(":")[2].replace("_", " ")
-        return "no such tag" if tag in self._latest else "connecting" if self.trouble in ("", "connecting") else "disconnected"
+        return (
+            "no such tag"
+            if tag in self._latest
+            else "connecting"
+            if self.trouble in ("", "connecting")
+            else "disconnected"
+        )
 
     def do(self, owner: QObject, deed: Callable[[], object], done: Done) -> None:
-        """Runs an operation in a worker thread, after all earlier ones. After more than 5 s in the queue, it fails with `Expired` instead.
+        """Runs an operation in a worker thread, after all earlier ones. After more than 5 s in the
+        queue, it fails with `Expired` instead.
 
         Args:
             owner: The object that must still exist for `done` to be called.
@@ -160,19 +181,26 @@ class Feed(QObject):
 
         Examples:
             >>> label = ValueLabel(feed)
-            >>> feed.do(label, lambda: lab.note("shift started"), lambda result: label.say(str(result)))
+            >>> feed.do(
+            ...     label, lambda: lab.note("shift started"), lambda result: label.say(str(result))
+            ... )
         """
         queued_at = time.monotonic()
 
         def run_unless_expired() -> object:
             if time.monotonic() - queued_at > QUEUED_MAX_S:
-                raise Expired("the operation was queued for too long, and was not sent", "LAB3008", "Repeat it if it is still needed.")
+                raise Expired(
+                    "the operation was queued for too long, and was not sent",
+                    "LAB3008",
+                    "Repeat it if it is still needed.",
+                )
             return deed()
 
         self._submit(self._operations, owner, run_unless_expired, done)
 
     def ask(self, owner: QObject, question: Callable[[], object], done: Done) -> None:
-        """Like `do`, but for queries, which may run late and in any order. They do not delay operations.
+        """Like `do`, but for queries, which may run late and in any order. They do not delay
+        operations.
 
         Args:
             owner: The object that must still exist for `done` to be called.
@@ -185,7 +213,9 @@ class Feed(QObject):
         """
         self._submit(self._queries, owner, question, done)
 
-    def poll(self, widget: QWidget, every_ms: int, question: Callable[[], object], done: Done) -> None:
+    def poll(
+        self, widget: QWidget, every_ms: int, question: Callable[[], object], done: Done
+    ) -> None:
         """Repeats a query while the widget is visible. Only one query runs at a time.
 
         Args:
@@ -205,11 +235,18 @@ class Feed(QObject):
             timer.start(every_ms)
             done(result)
 
-        timer.timeout.connect(lambda: self.ask(widget, question, on_result) if widget.isVisible() else timer.start(TAKE_EVERY_MS))
+        timer.timeout.connect(
+            lambda: (
+                self.ask(widget, question, on_result)
+                if widget.isVisible()
+                else timer.start(TAKE_EVERY_MS)
+            )
+        )
         timer.start(0)
 
     def close(self) -> None:
-        """Finishes the queued operations, releases control locks, and stops. It is called when the application quits.
+        """Finishes the queued operations, releases control locks, and stops. It is called when the
+        application quits.
 
         Examples:
             >>> feed.close()
@@ -227,16 +264,28 @@ class Feed(QObject):
 
     def _resubscribe(self, old: str, new: str, show: Callable[[str], object]) -> None:
         """Moves a subscription to another tag. An empty name means no tag."""
-        previous = next((subscriber for subscriber in self._subscribers.get(old, ()) if subscriber.show() == show), None)
+        previous = next(
+            (
+                subscriber
+                for subscriber in self._subscribers.get(old, ())
+                if subscriber.show() == show
+            ),
+            None,
+        )
         if new:
             self.subscribe(new, show)
         if previous:
             self._forget(previous)
 
-    def _submit(self, pool: ThreadPoolExecutor, owner: QObject, work: Callable[[], object], done: Done) -> None:
-        # Widgets can be destroyed while the interpreter exits. The main thread has then ended, and a pool refuses new work.
+    def _submit(
+        self, pool: ThreadPoolExecutor, owner: QObject, work: Callable[[], object], done: Done
+    ) -> None:
+        # Widgets can be destroyed while the interpreter exits. The main thread has then ended, and
+        # a pool refuses new work.
         if not self._reader.stopped.is_set() and threading.main_thread().is_alive():
-            pool.submit(work).add_done_callback(lambda future: self._results.append((owner, done, future)))
+            pool.submit(work).add_done_callback(
+                lambda future: self._results.append((owner, done, future))
+            )
 
     def _take(self) -> None:
         if self._reader.selectors != self._subscribers.keys():
@@ -249,7 +298,9 @@ class Feed(QObject):
 
     def _show(self, updates: dict[str, Update | None], trouble: str) -> None:
         has_changed, self.trouble = trouble != self.trouble, trouble
-        self._latest.update((tag, update) for tag, update in updates.items() if tag in self._subscribers)
+        self._latest.update(
+            (tag, update) for tag, update in updates.items() if tag in self._subscribers
+        )
         for tag in self._subscribers if has_changed else updates:
             self._due.update(self._subscribers.get(tag, ()))
         for subscriber in list(self._due):
@@ -258,7 +309,9 @@ class Feed(QObject):
             show = subscriber.show()
             if show is None or not isalive(show.__self__):
                 self._forget(subscriber)
-            elif subscriber.hidden or (show.__self__.isVisible() and not show.__self__.visibleRegion().isEmpty()):
+            elif subscriber.hidden or (
+                show.__self__.isVisible() and not show.__self__.visibleRegion().isEmpty()
+            ):
                 self._due.discard(subscriber)
                 show(subscriber.tag)
         if has_changed:
@@ -270,7 +323,8 @@ class Feed(QObject):
         if not self._subscribers[subscriber.tag]:
             del self._subscribers[subscriber.tag]
             self._latest.pop(subscriber.tag, None)
-            # This forces a restart of the watch, which a widget needs if it subscribes to the tag again before the next tick.
+            # This forces a restart of the watch, which a widget needs if it subscribes to the tag
+            # again before the next tick.
             self._reader.selectors -= {subscriber.tag}
 
 
@@ -293,13 +347,19 @@ class _Reader:
         self._updates: dict[str, Update | None] = {}
         self._error = "connecting"
         self._restart_deadline = math.inf
-        threading.Thread(target=self._run, args=(lab, hz), name="labkeeper feed", daemon=True).start()
+        threading.Thread(
+            target=self._run, args=(lab, hz), name="labkeeper feed", daemon=True
+        ).start()
 
     def take(self) -> tuple[dict[str, Update | None], str]:
-        """Returns the latest update of each changed tag (`None` if the site lacks the tag), and the current error text."""
+        """Returns the latest update of each changed tag (`None` if the site lacks the tag), and the
+        current error text.
+        """
         with self._lock:
             updates, self._updates = self._updates, {}
-            return updates, self._error or (_NO_NODE if time.monotonic() > self._restart_deadline else "")
+            return updates, self._error or (
+                _NO_NODE if time.monotonic() > self._restart_deadline else ""
+            )
 
     def _run(self, lab: Lab, hz: int) -> None:
         while not self.stopped.wait(TAKE_EVERY_MS / 1e3):

@@ -14,10 +14,12 @@ UNLIT = "#b4b9c0"
 class Lamp(QWidget):
     """A lamp that is lit while the tag is true or not zero, followed by the name of the state.
 
-    Without a good value, the lamp is an empty ring and the text gives the reason. `state` is then `None`.
+    Without a good value, the lamp is an empty ring and the text gives the reason. `state` is then
+    `None`.
 
     Args:
-        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the
+            parent here.
         tag: The tag to show.
         parent: The parent widget.
         on_text: The name of the true state. The default is the tag's label, or "on".
@@ -26,7 +28,13 @@ class Lamp(QWidget):
         off_colour: The colour while it is not lit.
 
     Examples:
-        >>> lamp = Lamp(feed, "cryo/chiller-1/low_flow", on_text="low flow", off_text="flow is fine", on_colour="red")
+        >>> lamp = Lamp(
+        ...     feed,
+        ...     "cryo/chiller-1/low_flow",
+        ...     on_text="low flow",
+        ...     off_text="flow is fine",
+        ...     on_colour="red",
+        ... )
     """
 
     tag: str = qt_property(str, "tag")
@@ -79,13 +87,23 @@ class Lamp(QWidget):
         value = reading.value if reading is not None else None
         if isinstance(value, str):
             value, problem = None, "the tag is not a boolean or a number"
-        text = "" if value is None else state_name(reading, bool(value), self._on_text, self._off_text)
+        text = (
+            "" if value is None else state_name(reading, bool(value), self._on_text, self._off_text)
+        )
         self.state = None if problem or value is None else bool(value)
         self.label.say(f"{text} ({problem})".lstrip() if problem else text, GREY if problem else "")
         self.setToolTip(
-            as_tip("\n".join(filter(None, (tag, reading.title, reading.description, reading.why))) if reading is not None else tag)
+            as_tip(
+                "\n".join(filter(None, (tag, reading.title, reading.description, reading.why)))
+                if reading is not None
+                else tag
+            )
         )
-        fill = f"border: 2px solid {GREY}" if self.state is None else f"background: {self._on_colour if self.state else self._off_colour}"
+        fill = (
+            f"border: 2px solid {GREY}"
+            if self.state is None
+            else f"background: {self._on_colour if self.state else self._off_colour}"
+        )
         sheet = f"{fill}; border-radius: {self.light.width() // 2}px"
         if sheet != self.light.styleSheet():
             self.light.setStyleSheet(sheet)

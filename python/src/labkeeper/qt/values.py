@@ -20,7 +20,8 @@ class ValueLabel(MessageLabel):
     """Shows a value with its unit. A bad, stale or disconnected value is grey and shows the reason.
 
     Args:
-        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the
+            parent here.
         tag: The tag to show.
         format: The format of a float. The tag's `digits` or `decimals` replace the default.
         parent: The parent widget.
@@ -32,7 +33,13 @@ class ValueLabel(MessageLabel):
     tag: str = qt_property(str, "tag")
     format: str = qt_property(str, "format")
 
-    def __init__(self, feed: FeedOrParent = None, tag: str = "", format: str = ".5g", parent: QWidget | None = None) -> None:
+    def __init__(
+        self,
+        feed: FeedOrParent = None,
+        tag: str = "",
+        format: str = ".5g",
+        parent: QWidget | None = None,
+    ) -> None:
         feed, parent = feed_and_parent(feed, parent)
         super().__init__(parent)
         self._feed, self._tag = feed, ""
@@ -57,7 +64,11 @@ class ValueLabel(MessageLabel):
             self.say(f"({self._feed.problem(tag)})", GREY, tag)
             return
         # The tag's digits or decimals replace the default format.
-        spec = reading.number_format if reading.number_format and self._format == ".5g" else self._format
+        spec = (
+            reading.number_format
+            if reading.number_format and self._format == ".5g"
+            else self._format
+        )
         text = f"{value_text(reading, reading.value, spec)} {reading.unit}".rstrip()
         tip = "\n".join(filter(None, (tag, reading.title, reading.description, reading.why)))
         if reading.is_good:
@@ -67,12 +78,15 @@ class ValueLabel(MessageLabel):
 
 
 class SetpointField(CommandWidget, QWidget):
-    """Shows and edits a setpoint. Enter sends, Esc reverts, and updates never overwrite the user's input.
+    """Shows and edits a setpoint. Enter sends, Esc reverts, and updates never overwrite the user's
+    input.
 
-    `status` shows "requested", "written", "verified" or the error. `stop_button` is visible while the tag is ramped.
+    `status` shows "requested", "written", "verified" or the error. `stop_button` is visible while
+    the tag is ramped.
 
     Args:
-        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the parent here.
+        feed: The source of its values. The default is `Feed.default()`. Qt Designer passes the
+            parent here.
         tag: The setpoint.
         reason: The reason of its commands, for the audit log.
         parent: The parent widget.
@@ -83,7 +97,13 @@ class SetpointField(CommandWidget, QWidget):
     """
 
     def __init__(
-        self, feed: FeedOrParent = None, tag: str = "", reason: str = "", parent: QWidget | None = None, *, confirm: bool = False
+        self,
+        feed: FeedOrParent = None,
+        tag: str = "",
+        reason: str = "",
+        parent: QWidget | None = None,
+        *,
+        confirm: bool = False,
     ) -> None:
         super().__init__(feed, reason, confirm, parent)
         self._sent_text = ""
@@ -121,13 +141,25 @@ class SetpointField(CommandWidget, QWidget):
         return "Enter sends, Esc reverts" if self.edit.isModified() else ""
 
     def _show_control(self, reading: Reading | None) -> None:
-        self.stop_button.setVisible(reading is not None and reading.ramp is not None and reading.ramp.state in ("ramping", "held"))
+        self.stop_button.setVisible(
+            reading is not None
+            and reading.ramp is not None
+            and reading.ramp.state in ("ramping", "held")
+        )
         self._unit.say(reading.unit if reading is not None else "")
-        if self.edit.isModified() or self._progress or (reading is not None and self._is_behind(reading)):
+        if (
+            self.edit.isModified()
+            or self._progress
+            or (reading is not None and self._is_behind(reading))
+        ):
             return
         text = ""
         if reading is not None:
-            text = value_text(reading, reading.setpoint.value if reading.setpoint else reading.value, _exact_format(reading))
+            text = value_text(
+                reading,
+                reading.setpoint.value if reading.setpoint else reading.value,
+                _exact_format(reading),
+            )
         if text != self.edit.text():
             self.edit.setText(text)
 
@@ -157,7 +189,9 @@ def _exact_format(reading: Reading) -> str:
 
 
 def parse(reading: Reading, typed: str) -> Value:
-    """Parses a user's input for a tag. A decimal comma is accepted, unless it could be a thousands separator."""
+    """Parses a user's input for a tag. A decimal comma is accepted, unless it could be a thousands
+    separator.
+    """
     if reading.type.startswith(("string", "text")):
         return typed
     text = typed.strip()

@@ -24,9 +24,14 @@ _port_reservations: dict[int, socket.socket] = {}
 
 
 def free_port() -> int:
-    """Returns a port below the ephemeral range, so it stays free while its node is down. Binding the same UDP port reserves it."""
+    """Returns a port below the ephemeral range, so it stays free while its node is down. Binding
+    the same UDP port reserves it.
+    """
     while True:
-        port, reservation = random.SystemRandom().randrange(10_000, 20_000), socket.socket(type=socket.SOCK_DGRAM)
+        port, reservation = (
+            random.SystemRandom().randrange(10_000, 20_000),
+            socket.socket(type=socket.SOCK_DGRAM),
+        )
         try:
             reservation.bind(("127.0.0.1", port))
             socket.create_server(("127.0.0.1", port)).close()
@@ -49,7 +54,9 @@ def until(condition: Callable[[], T | None], description: str, deadline: float =
     end = time.monotonic() + deadline
     while not (result := condition()):
         if time.monotonic() >= end:
-            raise AssertionError(f"timed out after {deadline} s waiting until {description}; last seen: {result!r}")
+            raise AssertionError(
+                f"timed out after {deadline} s waiting until {description}; last seen: {result!r}"
+            )
         time.sleep(0.05)
     return result
 
@@ -59,7 +66,13 @@ def is_listening(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def http(port: int, method: str, path: str, body: str | None = None, headers: dict[str, str] | None = None) -> tuple[HTTPResponse, bytes]:
+def http(
+    port: int,
+    method: str,
+    path: str,
+    body: str | None = None,
+    headers: dict[str, str] | None = None,
+) -> tuple[HTTPResponse, bytes]:
     connection = HTTPConnection("127.0.0.1", port, timeout=DEADLINE_S)
     try:
         connection.request(method, path, body, headers or {"content-type": "application/json"})
@@ -71,21 +84,30 @@ def http(port: int, method: str, path: str, body: str | None = None, headers: di
 
 @cache
 def _group_leader(_parent: int) -> subprocess.Popen[bytes]:
-    """Starts a shell that kills its process group when its standard input closes, which is when this process exits in any way.
+    """Starts a shell that kills its process group when its standard input closes, which is when
+    this process exits in any way.
 
-    A parent-death signal would be sent as soon as the *thread* that started a node ends. The kernel sends SIGHUP to an orphaned group that
-    has a frozen member, so the shell ignores that signal.
+    A parent-death signal would be sent as soon as the *thread* that started a node ends. The kernel
+    sends SIGHUP to an orphaned group that has a frozen member, so the shell ignores that signal.
     """
     script = "trap '' HUP; read line; kill -s KILL 0"
     return subprocess.Popen(
-        ["/bin/sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, process_group=0
+        ["/bin/sh", "-c", script],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        process_group=0,
     )
 
 
 class Process:
-    """A process that listens on a port and writes to the file `log` in its directory. It is killed when this process exits."""
+    """A process that listens on a port and writes to the file `log` in its directory. It is killed
+    when this process exits.
+    """
 
-    def __init__(self, program: str, directory: Path, env: Mapping[str, str], port: int | None = None) -> None:
+    def __init__(
+        self, program: str, directory: Path, env: Mapping[str, str], port: int | None = None
+    ) -> None:
         self.program, self.dir, self.env, self.port = program, directory, env, port or free_port()
         self.endpoint = f"127.0.0.1:{self.port}"
         self.arguments: list[object] = []
@@ -107,10 +129,23 @@ class Process:
             >>> node.start()
         """
         with (self.dir / "log").open("ab") as log:
-            command, group = [self.program, *map(str, self.arguments)], _group_leader(os.getpid()).pid
-            process = subprocess.Popen(command, env=self.env, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=group)
+            command, group = (
+                [self.program, *map(str, self.arguments)],
+                _group_leader(os.getpid()).pid,
+            )
+            process = subprocess.Popen(
+                command,
+                env=self.env,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                process_group=group,
+            )
         self.process, self._is_frozen = process, False
-        until(lambda: process.poll() is not None or is_listening(self.port), f"{self.dir.name} listens")
+        until(
+            lambda: process.poll() is not None or is_listening(self.port),
+            f"{self.dir.name} listens",
+        )
         if process.poll() is not None:
             raise AssertionError(f"{self.dir.name} did not start: {(self.dir / 'log').read_text()}")
 
@@ -125,7 +160,8 @@ class Process:
             self.process.wait()
 
     def freeze(self) -> None:
-        """Sends SIGSTOP, and returns when every thread of the process has stopped. Threads can run for a while after the signal is sent.
+        """Sends SIGSTOP, and returns when every thread of the process has stopped. Threads can run
+        for a while after the signal is sent.
 
         Examples:
             >>> site.nodes["lab-c"].freeze()
@@ -157,9 +193,18 @@ class Process:
 
 
 class Node(Process):
-    """A node. `more` is appended to the [node] table. `proxy_for` returns the address to advertise instead of the node's own."""
+    """A node. `more` is appended to the [node] table. `proxy_for` returns the address to advertise
+    instead of the node's own.
+    """
 
-    def __init__(self, program: str, directory: Path, env: Mapping[str, str], more: str, proxy_for: Callable[[Node], str] | None) -> None:
+    def __init__(
+        self,
+        program: str,
+        directory: Path,
+        env: Mapping[str, str],
+        more: str,
+        proxy_for: Callable[[Node], str] | None,
+    ) -> None:
         super().__init__(program, directory, env)
         self.name, self.http_port, self.data = directory.name, free_port(), directory / "data"
         self.advertised = proxy_for(self) if proxy_for else self.endpoint
@@ -177,7 +222,8 @@ class Node(Process):
 class Cluster:
     """A context manager that runs a site with the configuration `text`, exactly as it is written.
 
-    With `simulate`, it also runs `labkeeper sim` at the devices' addresses. With `closed`, the site requires authentication.
+    With `simulate`, it also runs `labkeeper sim` at the devices' addresses. With `closed`, the site
+    requires authentication.
     """
 
     def __init__(
@@ -193,11 +239,23 @@ class Cluster:
         proxy_for: Callable[[Node], str] | None = None,
         closed: bool = False,
     ) -> None:
-        self.program, self.dir, self.text, self.closed, self._simulate = program, directory, text, closed, simulate
-        self.env = {name: value for name, value in os.environ.items() if not name.startswith("LABKEEPER_")}
+        self.program, self.dir, self.text, self.closed, self._simulate = (
+            program,
+            directory,
+            text,
+            closed,
+            simulate,
+        )
+        self.env = {
+            name: value for name, value in os.environ.items() if not name.startswith("LABKEEPER_")
+        }
         self.env |= {"LABKEEPER_CREDENTIALS": str(self.dir / "credentials.toml"), **(env or {})}
-        self.nodes = {name: Node(program, self.dir / name, self.env, node_toml, proxy_for) for name in names}
-        self.endpoints = self.env["LABKEEPER_ENDPOINTS"] = ",".join(node.advertised for node in self.nodes.values())
+        self.nodes = {
+            name: Node(program, self.dir / name, self.env, node_toml, proxy_for) for name in names
+        }
+        self.endpoints = self.env["LABKEEPER_ENDPOINTS"] = ",".join(
+            node.advertised for node in self.nodes.values()
+        )
         self.plant = Process(program, self.dir / "plant", self.env)
 
     def __enter__(self) -> Self:
@@ -216,15 +274,35 @@ class Cluster:
         if self._simulate:
             file, writes = self.plant.dir / "site.toml", self.plant.dir / "writes.jsonl"
             file.write_text(self.text, "utf-8")
-            self.plant.arguments = ["sim", "--site", file, "--control", self.plant.endpoint, "--write-log", writes]
+            self.plant.arguments = [
+                "sim",
+                "--site",
+                file,
+                "--control",
+                self.plant.endpoint,
+                "--write-log",
+                writes,
+            ]
             self.plant.start()
         first, *others = self.nodes.values()
         first.start()
-        self.cli("cluster", "init", "--endpoint", first.endpoint, *(["--closed", "--admin", "ann"] if self.closed else []))
+        self.cli(
+            "cluster",
+            "init",
+            "--endpoint",
+            first.endpoint,
+            *(["--closed", "--admin", "ann"] if self.closed else []),
+        )
         for node in others:
             node.start()
-            code = ["--code", self.json("cluster", "invite", "--endpoint", first.endpoint)["code"]] if self.closed else []
-            self.cli("cluster", "join", "--to", first.advertised, "--endpoint", node.endpoint, *code)
+            code = (
+                ["--code", self.json("cluster", "invite", "--endpoint", first.endpoint)["code"]]
+                if self.closed
+                else []
+            )
+            self.cli(
+                "cluster", "join", "--to", first.advertised, "--endpoint", node.endpoint, *code
+            )
         if self.text:
             self.apply(self.text)
 
@@ -239,13 +317,16 @@ class Cluster:
             True
         """
         command = [self.program, "--timeout", "30s", *map(str, arguments)]
-        result = subprocess.run(command, env=self.env, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+        result = subprocess.run(
+            command, env=self.env, capture_output=True, text=True, stdin=subprocess.DEVNULL
+        )
         if result.returncode:
             raise AssertionError(f"{arguments}: {result.stdout}{result.stderr}")
         return result.stdout
 
     def json(self, *arguments: object) -> Any:
-        """Runs a CLI command with `--json`, and returns its parsed output. The command must succeed.
+        """Runs a CLI command with `--json`, and returns its parsed output. The command must
+        succeed.
 
         Args:
             *arguments: The arguments of `labkeeper`.
@@ -268,7 +349,10 @@ class Cluster:
 
     def owner(self, segment: str) -> Node:
         def name() -> str | None:
-            return next((entry["owner"] for entry in self.status()["segments"] if entry["name"] == segment), None)
+            return next(
+                (entry["owner"] for entry in self.status()["segments"] if entry["name"] == segment),
+                None,
+            )
 
         return self.nodes[until(name, f"{segment} has an owner")]
 
@@ -285,6 +369,11 @@ class Cluster:
             True
             >>> site.fault("chiller-2", None)
         """
-        response, body = http(self.plant.port, "POST" if fault else "DELETE", f"/devices/{device}/fault", json.dumps({"fault": fault}))
+        response, body = http(
+            self.plant.port,
+            "POST" if fault else "DELETE",
+            f"/devices/{device}/fault",
+            json.dumps({"fault": fault}),
+        )
         if response.status >= 300:
             raise ValueError(body.decode())

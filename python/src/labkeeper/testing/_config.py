@@ -1,6 +1,7 @@
 """Rewrites a site configuration so that it refers only to ports of this host. It does no I/O.
 
-Sections and drivers are copied only if they are known here, so a later one cannot reach a real system by being overlooked.
+Sections and drivers are copied only if they are known here, so a later one cannot reach a real
+system by being overlooked.
 """
 
 from __future__ import annotations
@@ -36,15 +37,25 @@ def with_profile(site: Table, device: Table) -> Table:
     """Returns a device's keys, including those that it inherits."""
 
     def merged(base: Table, own: Table) -> Table:
-        return base | {k: merged(base[k], v) if isinstance(v, dict) and isinstance(base.get(k), dict) else v for k, v in own.items()}
+        return base | {
+            k: merged(base[k], v) if isinstance(v, dict) and isinstance(base.get(k), dict) else v
+            for k, v in own.items()
+        }
 
     return merged(site.get("profiles", {}).get(device.get("profile"), {}), device)
 
 
-def simulate(original: Table, new_address: Callable[[], str], python_keys: Callable[[str, Table], Table]) -> Simulation:
-    """Returns the simulated form of a valid site. `python_keys` returns the keys that connect a Python device to its twin."""
+def simulate(
+    original: Table, new_address: Callable[[], str], python_keys: Callable[[str, Table], Table]
+) -> Simulation:
+    """Returns the simulated form of a valid site. `python_keys` returns the keys that connect a
+    Python device to its twin.
+    """
     if unknown := original.keys() - _KEPT - _OUTPUTS:
-        raise ValueError(f"[{min(unknown)}] cannot be simulated: use the labkeeper package that has the node's version")
+        raise ValueError(
+            f"[{min(unknown)}] cannot be simulated: use the labkeeper package that has the node's "
+            "version"
+        )
     site = copy.deepcopy({key: value for key, value in original.items() if key in _KEPT})
     result, addresses = Simulation(site), dict[str, str]()
 
@@ -56,7 +67,17 @@ def simulate(original: Table, new_address: Callable[[], str], python_keys: Calla
 
     # These keys are removed everywhere, and each device gets its own again if it needs them.
     for table in (*site.get("profiles", {}).values(), *site.get("devices", {}).values()):
-        for key in ("link", "settings", "fence", "user", "password", "tls", "fingerprint", "certificate", "security"):
+        for key in (
+            "link",
+            "settings",
+            "fence",
+            "user",
+            "password",
+            "tls",
+            "fingerprint",
+            "certificate",
+            "security",
+        ):
             table.pop(key, None)
     for name, device in site.get("devices", {}).items():
         own = original["devices"][name]
@@ -67,7 +88,11 @@ def simulate(original: Table, new_address: Callable[[], str], python_keys: Calla
                 device |= python_keys(name, keys)
             except NotSimulated as reason:
                 # With a driver host as its link, the node does not start the driver's code.
-                device["link"], result.unsimulated[name], fence = f"host://{new_address()}", str(reason), None
+                device["link"], result.unsimulated[name], fence = (
+                    f"host://{new_address()}",
+                    str(reason),
+                    None,
+                )
         elif keys["driver"] in _SIMULATED | _NOT_SIMULATED.keys():
             device["address"] = local(keys["address"])
             if protocol := _NOT_SIMULATED.get(keys["driver"]):
@@ -75,26 +100,45 @@ def simulate(original: Table, new_address: Callable[[], str], python_keys: Calla
             if keys["driver"] == "opcua":
                 device["security"] = "none"
         elif keys["driver"] != "computed":
-            raise ValueError(f"{name}: the driver {keys['driver']} cannot be simulated: use the package that has the node's version")
+            raise ValueError(
+                f"{name}: the driver {keys['driver']} cannot be simulated: use the package that "
+                "has the node's version"
+            )
         if isinstance(fence, dict) and "gate" in fence:
             fence = fence | {"gate": local(fence["gate"])}
-            result.gates[fence["gate"]] = device.get("address") or device["link"].removeprefix("tcp://")
+            result.gates[fence["gate"]] = device.get("address") or device["link"].removeprefix(
+                "tcp://"
+            )
         if fence is not None:
             device["fence"] = fence
     return result
 
 
 def to_toml(site: Mapping[str, Any], path: tuple[str, ...] = ()) -> str:
-    """Returns the text of a parsed TOML document. Tables down to those of the tags get a header, and deeper ones are inline."""
-    tables = {key: value for key, value in site.items() if isinstance(value, dict) and len(path) < 4}
+    """Returns the text of a parsed TOML document. Tables down to those of the tags get a header,
+    and deeper ones are inline.
+    """
+    tables = {
+        key: value for key, value in site.items() if isinstance(value, dict) and len(path) < 4
+    }
     header = f"[{'.'.join(map(_value, path))}]\n" if path else ""
-    keys = "".join(f"{_value(key)} = {_value(value)}\n" for key, value in site.items() if key not in tables)
+    keys = "".join(
+        f"{_value(key)} = {_value(value)}\n" for key, value in site.items() if key not in tables
+    )
     return header + keys + "".join(to_toml(table, (*path, key)) for key, table in tables.items())
 
 
 def _value(value: Any) -> str:
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{_value(key)} = {_value(inner)}" for key, inner in value.items()) + "}"
+        return (
+            "{"
+            + ", ".join(f"{_value(key)} = {_value(inner)}" for key, inner in value.items())
+            + "}"
+        )
     if isinstance(value, list):
         return "[" + ", ".join(map(_value, value)) + "]"
-    return repr(value) if isinstance(value, float) else json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+    return (
+        repr(value)
+        if isinstance(value, float)
+        else json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+    )

@@ -1,4 +1,6 @@
-"""Runs a site's Python drivers from their source folders, with this interpreter, against their twins."""
+"""Runs a site's Python drivers from their source folders, with this interpreter, against their
+twins.
+"""
 
 from __future__ import annotations
 
@@ -15,9 +17,13 @@ from ._config import NotSimulated, Table
 
 
 class Drivers:
-    """The drivers in and below `folders`. `directory` takes the place of the one that `driver install` fills."""
+    """The drivers in and below `folders`. `directory` takes the place of the one that
+    `driver install` fills.
+    """
 
-    def __init__(self, directory: Path, folders: Iterable[Path], settings: Mapping[str, Table]) -> None:
+    def __init__(
+        self, directory: Path, folders: Iterable[Path], settings: Mapping[str, Table]
+    ) -> None:
         self.directory, self._folders, self._settings = directory, list(folders), settings
         self.twins: dict[str, TwinServer] = {}
         self._shared: dict[str, TwinServer] = {}
@@ -28,7 +34,10 @@ class Drivers:
         # A twin replaces the instrument and its adapter, whichever address leads to them.
         is_tcp = link.startswith(("tcp://", "visa://", "serial://"))
         if link != "none" and not is_tcp and settings is None:
-            raise NotSimulated("its driver opens its own connection, which may lead to the real instrument; pass `settings` for it")
+            raise NotSimulated(
+                "its driver opens its own connection, which may lead to the real instrument; pass "
+                "`settings` for it"
+            )
         code = self._find(device["code"].rpartition(" ")[0])
         settings = device.get("settings", {}) | (settings or {})
         if is_tcp or any("{twin}" in str(value) for value in settings.values()):
@@ -39,9 +48,16 @@ class Drivers:
                     raise NotSimulated(f"{cls.__name__} has no twin")
                 self._shared[key] = TwinServer(cls)
             twin = self.twins[name] = self._shared[key]
-            settings = {k: v.replace("{twin}", twin.address) if isinstance(v, str) else v for k, v in settings.items()}
+            settings = {
+                k: v.replace("{twin}", twin.address) if isinstance(v, str) else v
+                for k, v in settings.items()
+            }
             link = f"tcp://{twin.address}" if is_tcp else link
-        keys = {"code": code.title, "digest": self._link_code(code), "link": "own" if link.startswith("host://") else link}
+        keys = {
+            "code": code.title,
+            "digest": self._link_code(code),
+            "link": "own" if link.startswith("host://") else link,
+        }
         return keys | ({"settings": settings} if settings else {})
 
     def close(self) -> None:
@@ -52,13 +68,21 @@ class Drivers:
         for folder in self._folders:
             found = [code for code in _projects(folder) if code.title.rpartition(" ")[0] == project]
             if len(found) > 1:
-                raise ValueError(f"{found[0].folder} and {found[1].folder} both contain {project}: pass one of them in `drivers`")
+                raise ValueError(
+                    f"{found[0].folder} and {found[1].folder} both contain {project}: pass one of "
+                    "them in `drivers`"
+                )
             if found:
                 return found[0]
-        raise NotSimulated(f"the project {project} is not in {' or '.join(map(str, self._folders))}; pass its folder in `drivers`")
+        raise NotSimulated(
+            f"the project {project} is not in {' or '.join(map(str, self._folders))}; pass its "
+            "folder in `drivers`"
+        )
 
     def _link_code(self, code: Code) -> str:
-        """Makes the source folder look installed, and returns its digest. The driver can import the same modules as the test."""
+        """Makes the source folder look installed, and returns its digest. The driver can import the
+        same modules as the test.
+        """
         folder = self.directory / code.digest()
         if not folder.exists():
             (folder / "bin").mkdir(parents=True)
@@ -68,9 +92,15 @@ class Drivers:
 
 
 def _projects(root: Path) -> Iterator[Code]:
-    """Yields the driver projects in and below a folder. It skips hidden folders and virtual environments."""
+    """Yields the driver projects in and below a folder. It skips hidden folders and virtual
+    environments.
+    """
     for folder, children, files in os.walk(root):
-        children[:] = [] if "pyvenv.cfg" in files else sorted(child for child in children if not child.startswith("."))
+        children[:] = (
+            []
+            if "pyvenv.cfg" in files
+            else sorted(child for child in children if not child.startswith("."))
+        )
         if "pyproject.toml" in files:
             with contextlib.suppress(ConfigError):
                 yield Code(Path(folder))

@@ -34,7 +34,9 @@ class NotSimulatedWarning(UserWarning):
 
 
 def find_program() -> str:
-    """Returns the path of the program: $LABKEEPER_BIN, the one from `labkeeper[node]`, or the one on the PATH."""
+    """Returns the path of the program: $LABKEEPER_BIN, the one from `labkeeper[node]`, or the one
+    on the PATH.
+    """
     if program := os.environ.get("LABKEEPER_BIN"):
         return program
     try:
@@ -44,7 +46,10 @@ def find_program() -> str:
             return program
         remedy = "install 'labkeeper[node]', or set LABKEEPER_BIN to its path"
         if sys.platform != "linux":
-            remedy = "nodes run only on Linux, so run this test there, or use the `bench` fixture, which needs no node"
+            remedy = (
+                "nodes run only on Linux, so run this test there, or use the `bench` fixture, "
+                "which needs no node"
+            )
         raise FileNotFoundError(f"the program labkeeper is missing: {remedy}") from None
     return str(PROGRAM)
 
@@ -57,7 +62,8 @@ class Site(Cluster):
         file: The site.toml. The default is the demo lab.
         nodes: The number of nodes, from 1 to 5.
         drivers: Python drivers are searched in and below these folders, and then the file's folder.
-        settings: Replaces arguments of the drivers' `__init__`, by device. `{twin}` stands for the address of the driver's twin.
+        settings: Replaces arguments of the drivers' `__init__`, by device. `{twin}` stands for the
+            address of the driver's twin.
 
     Examples:
         >>> with Site("trial", nodes=1) as site:
@@ -75,28 +81,46 @@ class Site(Cluster):
         settings: Mapping[str, dict[str, Value]] | None = None,
     ) -> None:
         if not 1 <= nodes <= 5:
-            raise ValueError(f"nodes={nodes}: a test site has 1 to 5 nodes, and needs 3 to survive the loss of one")
-        program, directory, file = find_program(), Path(directory).absolute(), Path(file or DEMO).absolute()
+            raise ValueError(
+                f"nodes={nodes}: a test site has 1 to 5 nodes, and needs 3 to survive the loss of "
+                "one"
+            )
+        program, directory, file = (
+            find_program(),
+            Path(directory).absolute(),
+            Path(file or DEMO).absolute(),
+        )
         self._original = _read(program, file)
         if unknown := (settings or {}).keys() - self._original.get("devices", {}).keys():
             raise ValueError(f"settings: {file} has no device {min(unknown)}")
-        self._drivers = Drivers(directory / "drivers", [*map(Path, drivers), file.parent], settings or {})
+        self._drivers = Drivers(
+            directory / "drivers", [*map(Path, drivers), file.parent], settings or {}
+        )
         self._gates: list[Process] = []
         self._ports: list[int] = []
-        homes = [segment["home"] for segment in self._original.get("segments", {}).values() if "home" in segment]
+        homes = [
+            segment["home"]
+            for segment in self._original.get("segments", {}).values()
+            if "home" in segment
+        ]
         names = list(dict.fromkeys([*homes, *(f"lab-{letter}" for letter in "abcde")]))[:nodes]
         # A single node needs no fast failover, and must not lose its lease on a busy host.
-        node_toml = '[drivers]\ndir = "../../drivers"\n' + ('[timing]\nlease = "10s"' if nodes == 1 else "")
+        node_toml = '[drivers]\ndir = "../../drivers"\n' + (
+            '[timing]\nlease = "10s"' if nodes == 1 else ""
+        )
         # The twins run in this process, so `labkeeper sim` must not find any driver.
         env = {"LABKEEPER_DRIVERS": str(directory / "no-drivers")}
-        super().__init__(program, directory / "run", "", names, simulate=True, node_toml=node_toml, env=env)
+        super().__init__(
+            program, directory / "run", "", names, simulate=True, node_toml=node_toml, env=env
+        )
         self.lab = Lab(self.endpoints, actor="test", timeout=DEADLINE_S)
         """A client of this site."""
         self.unsimulated: dict[str, str] = {}
         """The reason for each device that has no simulator."""
 
     def start(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Calls a function in a thread, so that the test can cause faults meanwhile. `result(timeout=...)` returns or raises its result.
+        """Calls a function in a thread, so that the test can cause faults meanwhile.
+        `result(timeout=...)` returns or raises its result.
 
         Args:
             function: The function to call.
@@ -104,7 +128,9 @@ class Site(Cluster):
             **kwargs: Its keyword arguments.
 
         Examples:
-            >>> running = site.start(site.lab.set, "furnace/psu-1/voltage_setpoint", 5, wait="verified")
+            >>> running = site.start(
+            ...     site.lab.set, "furnace/psu-1/voltage_setpoint", 5, wait="verified"
+            ... )
             >>> running.result(timeout=60).state
             'verified'
         """
@@ -173,7 +199,8 @@ class Site(Cluster):
         self._node(node).start()
 
     def owner(self, segment: str) -> Node:
-        """Returns the node that owns a segment. If the owner was killed or frozen, it waits for the successor.
+        """Returns the node that owns a segment. If the owner was killed or frozen, it waits for the
+        successor.
 
         Args:
             segment: The segment's name.
@@ -186,7 +213,9 @@ class Site(Cluster):
         """
         if segment not in (segments := self._original.get("segments", {})):
             raise ValueError(f"the site has no segment {segment}; it has: {', '.join(segments)}")
-        return self._running(lambda: super(Site, self).owner(segment), f"a running node owns {segment}")
+        return self._running(
+            lambda: super(Site, self).owner(segment), f"a running node owns {segment}"
+        )
 
     def leader(self) -> Node:
         """Returns the Raft leader. If the leader was killed or frozen, it waits for the successor.
@@ -198,7 +227,8 @@ class Site(Cluster):
         return self._running(super().leader, "a running node leads")
 
     def writes(self, tag: str) -> list[Value | None]:
-        """Returns the value of each setpoint or action that the device acknowledged, oldest first. A ramp counts once, with its target.
+        """Returns the value of each setpoint or action that the device acknowledged, oldest first.
+        A ramp counts once, with its target.
 
         Args:
             tag: The setpoint or action.
@@ -209,13 +239,22 @@ class Site(Cluster):
             [50]
         """
         self.lab.get(tag)  # Refuses an unknown tag.
-        commands = self.lab._execute(self.lab._session.read_local("CommandService/ListCommands", limit=_COMMANDS_MAX)).commands
+        commands = self.lab._execute(
+            self.lab._session.read_local("CommandService/ListCommands", limit=_COMMANDS_MAX)
+        ).commands
         if len(commands) == _COMMANDS_MAX:
-            raise ValueError(f"writes() covers fewer than {_COMMANDS_MAX} commands of the whole site: use lab.history('{tag}@setpoint')")
+            raise ValueError(
+                f"writes() covers fewer than {_COMMANDS_MAX} commands of the whole site: use "
+                f"lab.history('{tag}@setpoint')"
+            )
         return [
             from_value(command.value)
             for command in reversed(commands)
-            if command.tag == tag and any(enum_name("CommandState", step.state) in ("written", "verified") for step in command.steps)
+            if command.tag == tag
+            and any(
+                enum_name("CommandState", step.state) in ("written", "verified")
+                for step in command.steps
+            )
         ]
 
     def twin(self, device: str) -> Any:
@@ -230,11 +269,15 @@ class Site(Cluster):
             ...     site.lab.until("hall/oven/temperature", above=300, timeout="1min")
         """
         if device not in self._drivers.twins:
-            raise ValueError(f"{device} has no twin; these devices have one: {', '.join(self._drivers.twins) or 'none'}")
+            raise ValueError(
+                f"{device} has no twin; these devices have one: "
+                f"{', '.join(self._drivers.twins) or 'none'}"
+            )
         return self._drivers.twins[device].twin
 
     def apply(self, text: str) -> None:
-        """Refuses any other configuration than the simulated one, because its addresses could be those of real devices.
+        """Refuses any other configuration than the simulated one, because its addresses could be
+        those of real devices.
 
         Args:
             text: The configuration, which must be `site.text`.
@@ -243,7 +286,9 @@ class Site(Cluster):
             >>> site.apply(site.text)
         """
         if text != self.text:
-            raise ValueError("a test site keeps its configuration: start another site with the other file")
+            raise ValueError(
+                "a test site keeps its configuration: start another site with the other file"
+            )
         super().apply(text)
 
     def status(self) -> Any:
@@ -253,7 +298,9 @@ class Site(Cluster):
             >>> len(site.status()["nodes"])
             3
         """
-        if not (endpoints := ",".join(node.endpoint for node in self.nodes.values() if node.is_running)):
+        if not (
+            endpoints := ",".join(node.endpoint for node in self.nodes.values() if node.is_running)
+        ):
             raise AssertionError("no node is running: restart or thaw one")
         return self.json("cluster", "status", "--endpoint", endpoints)
 
@@ -263,17 +310,35 @@ class Site(Cluster):
             gate.kill()
         self._drivers.close()
         self.lab.close()
-        release_ports([*self._ports, self.plant.port, *(port for node in self.nodes.values() for port in (node.port, node.http_port))])
+        release_ports(
+            [
+                *self._ports,
+                self.plant.port,
+                *(port for node in self.nodes.values() for port in (node.port, node.http_port)),
+            ]
+        )
 
     def _start(self) -> None:
         simulation = _config.simulate(self._original, self._new_address, self._drivers.connect)
         self.text, self.unsimulated = _config.to_toml(simulation.site), simulation.unsimulated
         for name, reason in self.unsimulated.items():
-            warnings.warn(f"{name} is not simulated, so its tags are bad: {reason}", NotSimulatedWarning, stacklevel=1)
+            warnings.warn(
+                f"{name} is not simulated, so its tags are bad: {reason}",
+                NotSimulatedWarning,
+                stacklevel=1,
+            )
         for address, device in simulation.gates.items():
             port = int(address.rpartition(":")[2])
             gate = Process(self.program, self.dir / f"gate-{port}", self.env, port)
-            gate.arguments = ["gate", "--listen", address, "--device", device, "--state", gate.dir / "state"]
+            gate.arguments = [
+                "gate",
+                "--listen",
+                address,
+                "--device",
+                device,
+                "--state",
+                gate.dir / "state",
+            ]
             self._gates.append(gate)
             gate.start()
         super()._start()
@@ -281,9 +346,17 @@ class Site(Cluster):
         until(self._interlocks_are_evaluated, "every interlock has been evaluated")
 
     def _interlocks_are_evaluated(self) -> bool:
-        """An interlock blocks writes until its first verdict. One that needs a pushed or unpolled tag may never get it."""
-        unread = [tag for tag, reading in self.lab.read_all("**").items() if reading.quality in _UNREAD]
-        pending = (interlock for interlock in self.json("interlocks")["interlocks"] if interlock["state"] == "unknown")
+        """An interlock blocks writes until its first verdict. One that needs a pushed or unpolled
+        tag may never get it.
+        """
+        unread = [
+            tag for tag, reading in self.lab.read_all("**").items() if reading.quality in _UNREAD
+        ]
+        pending = (
+            interlock
+            for interlock in self.json("interlocks")["interlocks"]
+            if interlock["state"] == "unknown"
+        )
         return all(any(tag in interlock["require"] for tag in unread) for interlock in pending)
 
     def _wait_for_first_readings(self) -> None:
@@ -291,19 +364,29 @@ class Site(Cluster):
         for name, device in self._original.get("devices", {}).items():
             keys = _config.with_profile(self._original, device)
             for tag, tag_keys in keys.get("tags", {}).items():
-                is_polled = tag_keys.get("access") != "w" and not {"pushed", "poll"} & tag_keys.keys()
-                if is_polled and name not in self.unsimulated and tag not in keys.get("without", ()):
+                is_polled = (
+                    tag_keys.get("access") != "w" and not {"pushed", "poll"} & tag_keys.keys()
+                )
+                if (
+                    is_polled
+                    and name not in self.unsimulated
+                    and tag not in keys.get("without", ())
+                ):
                     unread.add(f"{keys['segment']}/{name}/{tag}")
 
         def all_are_read() -> bool:
             readings = self.lab.read_all("**")
-            unread.difference_update(tag for tag in readings if readings[tag].quality not in _UNREAD)
+            unread.difference_update(
+                tag for tag in readings if readings[tag].quality not in _UNREAD
+            )
             return not unread
 
         try:
             until(all_are_read, "every tag has been read")
         except AssertionError as error:
-            error.add_note(f"{len(unread)} tags are unread, such as {min(unread)}; the logs are in {self.dir}")
+            error.add_note(
+                f"{len(unread)} tags are unread, such as {min(unread)}; the logs are in {self.dir}"
+            )
             raise
 
     def _new_address(self) -> str:
@@ -321,9 +404,15 @@ class Site(Cluster):
 
 
 def _read(program: str, file: Path) -> _config.Table:
-    """Parses a site file. The program checks it first, so that an error names a line of the user's file."""
-    checked = subprocess.run([program, "site", "check", file], capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    """Parses a site file. The program checks it first, so that an error names a line of the user's
+    file.
+    """
+    checked = subprocess.run(
+        [program, "site", "check", file], capture_output=True, text=True, stdin=subprocess.DEVNULL
+    )
     if checked.returncode:
         raise ValueError(f"{checked.stdout}{checked.stderr}".strip())
     raw = file.read_bytes()
-    return tomllib.loads(raw.decode("utf-16" if raw[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"))
+    return tomllib.loads(
+        raw.decode("utf-16" if raw[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+    )

@@ -57,7 +57,11 @@ class Sweep(Program):
         try:
             self.once("heat", lab.set, SETPOINT, self.top, wait="verified")
             for point in range(1, self.points + 1):
-                self.record(bias=(point, "V"), current=(point * self.top, "mA"), trace=[0.0, point, self.top])
+                self.record(
+                    bias=(point, "V"),
+                    current=(point * self.top, "mA"),
+                    trace=[0.0, point, self.top],
+                )
             if self.dwell:
                 self.sleep("1h")
         finally:

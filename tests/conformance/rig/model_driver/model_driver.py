@@ -13,14 +13,17 @@ from labkeeper.driver import DeviceError, Driver, Pushed, SerialLink, Tag, actio
 
 
 class SocketPort:
-    """The part of a pyserial port that `SerialLink` uses, so that the driver has no dependency to download."""
+    """The part of a pyserial port that `SerialLink` uses, so that the driver has no dependency to
+    download.
+    """
 
     in_waiting = 0
 
     def __init__(self, address: str, timeout: float) -> None:
         host, port = address.split(":")
         self._socket = socket.create_connection((host, int(port)), timeout)
-        # Otherwise the kernel would still deliver the unsent bytes of a closed socket when a pulled cable returns.
+        # Otherwise the kernel would still deliver the unsent bytes of a closed socket when a pulled
+        # cable returns.
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.write, self.close = self._socket.sendall, self._socket.close
 
@@ -45,7 +48,12 @@ def number(name: str) -> Tag[float]:
 
 class Model(Driver):
     heater, trim, target = number("heater"), number("trim"), number("target")
-    power, position, sensor, counter = number("power"), number("position"), number("sensor"), number("counter")
+    power, position, sensor, counter = (
+        number("power"),
+        number("position"),
+        number("sensor"),
+        number("counter"),
+    )
     stream = Pushed(float)
 
     def __init__(self, address: str = "", timeout: float = 1) -> None:

@@ -1,4 +1,6 @@
-"""One adapter for each protocol. `serve` offers an instrument on loopback, and `source` returns the keys that name one of its variables."""
+"""One adapter for each protocol. `serve` offers an instrument on loopback, and `source` returns the
+keys that name one of its variables.
+"""
 
 import asyncio
 import contextlib
@@ -19,7 +21,9 @@ def spawn(coroutine: Coroutine[Any, Any, object]) -> None:
     _running.append(asyncio.create_task(coroutine))
 
 
-async def serve_requests(port: int, respond: Callable[[asyncio.StreamReader], Awaitable[bytes]]) -> None:
+async def serve_requests(
+    port: int, respond: Callable[[asyncio.StreamReader], Awaitable[bytes]]
+) -> None:
     """Starts a server. `respond` reads one request, and returns its response."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -30,8 +34,12 @@ async def serve_requests(port: int, respond: Callable[[asyncio.StreamReader], Aw
     _running.append(await asyncio.start_server(serve, "127.0.0.1", port))
 
 
-def mirror(instrument: Instrument, update: Callable[[str, float, Fault | None], Awaitable[None]]) -> Callable[[], Awaitable[None]]:
-    """Passes each change to `update` in the event loop, in order. Returns a function that waits for the changes so far."""
+def mirror(
+    instrument: Instrument, update: Callable[[str, float, Fault | None], Awaitable[None]]
+) -> Callable[[], Awaitable[None]]:
+    """Passes each change to `update` in the event loop, in order. Returns a function that waits for
+    the changes so far.
+    """
     loop, lock = asyncio.get_running_loop(), asyncio.Lock()
     changes: deque[tuple[str, float, Fault | None]] = deque()
 
@@ -45,7 +53,8 @@ def mirror(instrument: Instrument, update: Callable[[str, float, Fault | None], 
 
     def enqueue(name: str, value: float, fault: Fault | None) -> None:
         changes.append((name, value, fault))
-        # One flush serves all waiting changes. Waking the loop for each change of a flood can stall all servers for seconds.
+        # One flush serves all waiting changes. Waking the loop for each change of a flood can stall
+        # all servers for seconds.
         if len(changes) == 1:
             asyncio.run_coroutine_threadsafe(flush(), loop)
 

@@ -28,7 +28,9 @@ async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
             instrument.write(name, float(data[0]))
             await flush()
 
-        created = (ChannelInteger if isinstance(value, int) else ChannelDouble)(value=value, max_subscription_backlog=QUEUED_MAX)
+        created = (ChannelInteger if isinstance(value, int) else ChannelDouble)(
+            value=value, max_subscription_backlog=QUEUED_MAX
+        )
         created.write_from_dbr = put
         return created
 
@@ -37,12 +39,24 @@ async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
         await channels[name].write(value, verify_value=False, status=status, severity=severity)
 
     async def on_start(_: object) -> None:
-        # Searches arrive at the field address. The answer names only the TCP port, so connections pass through the instrument's port.
+        # Searches arrive at the field address. The answer names only the TCP port, so connections
+        # pass through the instrument's port.
         await context._create_broadcaster_transport(FIELD_HOST)
         started.set()
 
-    channels = {name: channel(name, value) for name, value in (instrument.values | dict.fromkeys(ACTIONS, 0)).items()}
-    os.environ.update(EPICS_CA_SERVER_PORT=str(port), EPICS_CAS_AUTO_BEACON_ADDR_LIST="NO", EPICS_CAS_BEACON_ADDR_LIST="127.255.255.255")
-    context, started, flush = Context(channels, ["127.0.0.1"]), asyncio.Event(), mirror(instrument, update)
+    channels = {
+        name: channel(name, value)
+        for name, value in (instrument.values | dict.fromkeys(ACTIONS, 0)).items()
+    }
+    os.environ.update(
+        EPICS_CA_SERVER_PORT=str(port),
+        EPICS_CAS_AUTO_BEACON_ADDR_LIST="NO",
+        EPICS_CAS_BEACON_ADDR_LIST="127.255.255.255",
+    )
+    context, started, flush = (
+        Context(channels, ["127.0.0.1"]),
+        asyncio.Event(),
+        mirror(instrument, update),
+    )
     spawn(context.run(startup_hook=on_start))
     await started.wait()

@@ -1,4 +1,6 @@
-"""Modbus TCP, and RTU over TCP. Each variable has two holding registers, without gaps, and each action is a coil."""
+"""Modbus TCP, and RTU over TCP. Each variable has two holding registers, without gaps, and each
+action is a coil.
+"""
 
 import asyncio
 import struct
@@ -14,7 +16,10 @@ ILLEGAL_FUNCTION, ILLEGAL_VALUE, DEVICE_FAILURE, DEVICE_BUSY = 1, 3, 4, 6
 def source(name: str, variables: dict[str, float] = VARIABLES) -> Keys:
     if name in ACTIONS:
         return {"register": f"coil:{ACTIONS.index(name)}"}
-    return {"register": f"holding:{2 * list(variables).index(name)}", "type": "i32" if isinstance(variables[name], int) else "f32"}
+    return {
+        "register": f"holding:{2 * list(variables).index(name)}",
+        "type": "i32" if isinstance(variables[name], int) else "f32",
+    }
 
 
 def _execute(instrument: Instrument, request: bytes) -> bytes:
@@ -25,7 +30,9 @@ def _execute(instrument: Instrument, request: bytes) -> bytes:
             values = [instrument.read(name) for name in names]
         if None in values:
             return bytes([function | 0x80, DEVICE_FAILURE])
-        return bytes([function, 2 * count]) + b"".join(struct.pack(">i" if isinstance(value, int) else ">f", value) for value in values)
+        return bytes([function, 2 * count]) + b"".join(
+            struct.pack(">i" if isinstance(value, int) else ">f", value) for value in values
+        )
     try:
         if function == WRITE_COIL:
             instrument.write(ACTIONS[address], 1)

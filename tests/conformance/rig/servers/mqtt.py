@@ -1,4 +1,6 @@
-"""A mosquitto broker, with the instrument as a client of MQTT 3.1.1. It publishes each change, and confirms accepted commands."""
+"""A mosquitto broker, with the instrument as a client of MQTT 3.1.1. It publishes each change, and
+confirms accepted commands.
+"""
 
 import asyncio
 import contextlib
@@ -18,7 +20,12 @@ CONNECT, PUBLISH, RETAIN, SUBSCRIBE = 0x10, 0x30, 0x01, 0x82
 
 def source(name: str) -> Keys:
     command = {"publish": f"set/{name}", "payload": '[{value},"{id}"]', "reply": {"topic": "reply"}}
-    return command if name in ACTIONS else {"topic": f"value/{name}", "json": "/0", "time": "/1"} | (command if name in SETPOINTS else {})
+    return (
+        command
+        if name in ACTIONS
+        else {"topic": f"value/{name}", "json": "/0", "time": "/1"}
+        | (command if name in SETPOINTS else {})
+    )
 
 
 def _text(text: str) -> bytes:
@@ -29,7 +36,8 @@ async def serve(instrument: Instrument, port: int, directory: Path) -> None:
     broker = Process("mosquitto", directory, os.environ, port)
     # A user namespace has no other user to which the broker could change.
     (directory / "broker.conf").write_text(
-        f"user root\nmax_queued_messages 0\nlistener {port} 127.0.0.1\nallow_anonymous true\nset_tcp_nodelay true\n"
+        f"user root\nmax_queued_messages 0\nlistener {port} 127.0.0.1\nallow_anonymous true\n"
+        "set_tcp_nodelay true\n"
     )
     broker.arguments = ["-c", directory / "broker.conf"]
     broker.start()
@@ -66,7 +74,8 @@ async def serve(instrument: Instrument, port: int, directory: Path) -> None:
                 topic_end = 2 + body[1]
                 await execute(body[2:topic_end].decode().removeprefix("set/"), body[topic_end:])
 
-    # Protocol level 4, a clean session and no keep-alive. The subscription has the packet id 1 and QoS 0.
+    # Protocol level 4, a clean session and no keep-alive. The subscription has the packet id 1 and
+    # QoS 0.
     send(CONNECT, _text("MQTT") + b"\x04\x02\x00\x00" + _text("instrument"))
     send(SUBSCRIBE, b"\x00\x01" + _text("set/#") + b"\x00")
     flush = mirror(instrument, update)

@@ -12,7 +12,10 @@ from ..instrument import ACTIONS, SETPOINTS, Fault, Instrument, Refused
 from . import QUEUED_MAX, Keys, mirror
 
 KEYS: Keys = {"security": "none"}
-STATUSES = {Fault.UNREADABLE: ua.StatusCodes.BadSensorFailure, Fault.DISABLED: ua.StatusCodes.UncertainLastUsableValue}
+STATUSES = {
+    Fault.UNREADABLE: ua.StatusCodes.BadSensorFailure,
+    Fault.DISABLED: ua.StatusCodes.UncertainLastUsableValue,
+}
 
 
 def source(name: str) -> Keys:
@@ -22,7 +25,9 @@ def source(name: str) -> Keys:
 
 
 def _variant(value: float) -> ua.Variant:
-    return ua.Variant(value, ua.VariantType.Int32 if isinstance(value, int) else ua.VariantType.Double)
+    return ua.Variant(
+        value, ua.VariantType.Int32 if isinstance(value, int) else ua.VariantType.Double
+    )
 
 
 async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
@@ -55,19 +60,35 @@ async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
     async def write(parameters: Any, user: Any) -> Any:
         if user.role == UserRole.Admin:
             return await write_own(parameters, user)
-        results = [await execute(item.NodeId.Identifier, item.Value.Value.Value) for item in parameters.NodesToWrite]
-        return [ua.StatusCode(ua.StatusCodes.Good if is_accepted else ua.StatusCodes.BadOutOfRange) for is_accepted in results]
+        results = [
+            await execute(item.NodeId.Identifier, item.Value.Value.Value)
+            for item in parameters.NodesToWrite
+        ]
+        return [
+            ua.StatusCode(ua.StatusCodes.Good if is_accepted else ua.StatusCodes.BadOutOfRange)
+            for is_accepted in results
+        ]
 
     async def update(name: str, value: float, fault: Fault | None) -> None:
         status, now = ua.StatusCode(STATUSES.get(fault, ua.StatusCodes.Good)), datetime.now(UTC)
-        await server.write_attribute_value(ua.NodeId(name, index), ua.DataValue(_variant(value), status, now, now))
+        await server.write_attribute_value(
+            ua.NodeId(name, index), ua.DataValue(_variant(value), status, now, now)
+        )
 
     model = await server.nodes.objects.add_object(ua.NodeId("model", index), f"{index}:model")
     for name, value in instrument.values.items():
-        variable = await model.add_variable(ua.NodeId(name, index), f"{index}:{name}", _variant(value))
+        variable = await model.add_variable(
+            ua.NodeId(name, index), f"{index}:{name}", _variant(value)
+        )
         await variable.set_writable(name in SETPOINTS)
     for name in ACTIONS:
-        await model.add_method(ua.NodeId(name, index), f"{index}:{name}", partial(call, name), [], [ua.VariantType.Boolean])
+        await model.add_method(
+            ua.NodeId(name, index),
+            f"{index}:{name}",
+            partial(call, name),
+            [],
+            [ua.VariantType.Boolean],
+        )
     service.write, flush = write, mirror(instrument, update)
     subscriptions.create_monitored_items = monitor
     await server.start()

@@ -23,7 +23,10 @@ STANDARD_NAMES = {"position": "value", "target": "target", "halt": "stop"}
 
 
 def source(name: str) -> Keys:
-    keys: Keys = {"command" if name in ACTIONS else "parameter": "model:" + STANDARD_NAMES.get(name, f"_{name}")}
+    keys: Keys = {
+        "command" if name in ACTIONS else "parameter": "model:"
+        + STANDARD_NAMES.get(name, f"_{name}")
+    }
     # The driver must use the module's status, also without a `done` tag.
     return keys | ({"done": None} if name == "target" else {})
 
@@ -63,17 +66,33 @@ class Model(Drivable):
         return self.instrument.values.get(name)
 
     def show(self, name: str, value: float, fault: Fault | None) -> None:
-        self.announceUpdate(STANDARD_NAMES.get(name, name), value, HardwareError("unreadable") if fault is Fault.UNREADABLE else None)
-        code = DISABLED if Fault.DISABLED in self.instrument.faults.values() else IDLE if self.instrument.values["done"] else BUSY
+        self.announceUpdate(
+            STANDARD_NAMES.get(name, name),
+            value,
+            HardwareError("unreadable") if fault is Fault.UNREADABLE else None,
+        )
+        code = (
+            DISABLED
+            if Fault.DISABLED in self.instrument.faults.values()
+            else IDLE
+            if self.instrument.values["done"]
+            else BUSY
+        )
         if code != self.status[0]:
             self.status = code, ""
 
 
 async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
-    """Assembles the parts of frappy's server, because the whole server needs the main thread and listens on every address."""
+    """Assembles the parts of frappy's server, because the whole server needs the main thread and
+    listens on every address.
+    """
     generalConfig.testinit(omit_unchanged_within=0)
     init_remote_logging(log := logging.getLogger("frappy"))
-    parts = SimpleNamespace(module_cfg={"model": {"cls": Model, "description": "The model"}}, restart=None, shutdown=None)
+    parts = SimpleNamespace(
+        module_cfg={"model": {"cls": Model, "description": "The model"}},
+        restart=None,
+        shutdown=None,
+    )
     parts.secnode = SecNode("model", log.getChild("node"), dict(KEYS), parts)
     parts.dispatcher = Dispatcher("model", log, {}, parts)
     parts.secnode.add_secnode_property("description", "The model")
@@ -83,5 +102,7 @@ async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
     module.instrument = instrument
     instrument.listen(module.show)
     server = socketserver.ThreadingTCPServer(("127.0.0.1", port), TCPRequestHandler)
-    vars(server).update(daemon_threads=True, dispatcher=parts.dispatcher, log=log, detailed_errors=False)
+    vars(server).update(
+        daemon_threads=True, dispatcher=parts.dispatcher, log=log, detailed_errors=False
+    )
     threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -1,4 +1,6 @@
-"""Two text protocols. SCPI reports a refusal in its error queue. The other answers each line, and the Python drivers also use it."""
+"""Two text protocols. SCPI reports a refusal in its error queue. The other answers each line, and
+the Python drivers also use it.
+"""
 
 import asyncio
 from pathlib import Path

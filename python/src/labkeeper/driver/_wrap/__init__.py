@@ -1,6 +1,7 @@
 """`driver wrap`: writes an ordinary driver for an instrument class of PyMeasure or QCoDeS.
 
-`_pymeasure` and `_qcodes` describe an instance of the class, which is connected to a stand-in. `_source` turns the description into code.
+`_pymeasure` and `_qcodes` describe an instance of the class, which is connected to a stand-in.
+`_source` turns the description into code.
 """
 
 from __future__ import annotations
@@ -47,7 +48,9 @@ def wrap(
     *,
     is_gate: bool = False,
 ) -> list[str]:
-    """Creates the driver's directory, and returns a report for the user. Without any names, all quantities become read-only tags."""
+    """Creates the driver's directory, and returns a report for the user. Without any names, all
+    quantities become read-only tags.
+    """
     module, class_name = names(folder, class_name)
     with _quiet():
         library, path, cls = _find_class(source)
@@ -60,25 +63,43 @@ def wrap(
             with contextlib.suppress(Exception, TooSlow):
                 library.close(instrument)
     if module in (library.NAME, path.partition(".")[0], "pyvisa"):
-        raise ConfigError(f"{module!r} would hide the package of that name; choose another directory")
+        raise ConfigError(
+            f"{module!r} would hide the package of that name; choose another directory"
+        )
     name = source.rpartition(":")[2].rpartition(".")[2]
     code = _source.driver(class_name, library, f"{path}.{name}", opening, startup, quantities)
-    requirements = dict.fromkeys(_requirement(package) for package in (library.NAME, path.partition(".")[0]))
+    requirements = dict.fromkeys(
+        _requirement(package) for package in (library.NAME, path.partition(".")[0])
+    )
     dependencies = [*filter(None, requirements), *(link_requirements(link) if link else ())]
     write_project(folder, dependencies, {f"{module}.py": code})
     if startup:
-        notes.append(f"warning: at every takeover, {name} sends {', '.join(map(repr, startup))}; check that this changes no output")
+        notes.append(
+            f"warning: at every takeover, {name} sends {', '.join(map(repr, startup))}; check that "
+            "this changes no output"
+        )
     if not link and library.DEPENDS_ON_RESPONSES:
-        notes.append("the limits and choices are those of a simulated instrument; pass --link to get those of your model and its options")
+        notes.append(
+            "the limits and choices are those of a simulated instrument; pass --link to get those "
+            "of your model and its options"
+        )
     if any(quantity.is_writable and quantity.kind is float for quantity in quantities):
         notes.append("set the tolerance of each writable number to the instrument's resolution")
     settable = ", ".join(quantity.name for quantity in quantities if quantity.is_writable)
-    return [*notes, f"{folder / module}.py has {len(quantities)} tags; writable: {settable or 'none (name them with --tags)'}"]
+    return [
+        *notes,
+        (
+            f"{folder / module}.py has {len(quantities)} tags; writable: "
+            f"{settable or 'none (name them with --tags)'}"
+        ),
+    ]
 
 
 @contextlib.contextmanager
 def _quiet() -> Iterator[None]:
-    """Hides the output of instrument classes, which report the stand-in's responses as if they came from an instrument."""
+    """Hides the output of instrument classes, which report the stand-in's responses as if they came
+    from an instrument.
+    """
     logging.disable()
     try:
         with warnings.catch_warnings(action="ignore"), contextlib.redirect_stdout(io.StringIO()):
@@ -93,37 +114,60 @@ def _find_class(source: str) -> tuple[Library, str, type]:
     path, _, name = dotted.rpartition(".")
     if prefix not in PACKAGES or not all(part.isidentifier() for part in (*path.split("."), name)):
         raise ConfigError(
-            f"{source!r} is not LIBRARY:MODULE.CLASS; write it like pymeasure:keithley.Keithley2400 or qcodes:Keithley.Keithley2400"
+            f"{source!r} is not LIBRARY:MODULE.CLASS; write it like "
+            "pymeasure:keithley.Keithley2400 or qcodes:Keithley.Keithley2400"
         )
     try:
         library: Library = importlib.import_module(f"{__name__}._{prefix}")
-        makers = [module.name for module in pkgutil.iter_modules(importlib.import_module(PACKAGES[prefix]).__path__)]
+        makers = [
+            module.name
+            for module in pkgutil.iter_modules(importlib.import_module(PACKAGES[prefix]).__path__)
+        ]
     except ImportError as error:
-        raise ConfigError(f"{error}; run `{Path(sys.executable).name} -m pip install {prefix}`") from None
+        raise ConfigError(
+            f"{error}; run `{Path(sys.executable).name} -m pip install {prefix}`"
+        ) from None
     maker = path.partition(".")[0]
     path = f"{PACKAGES[prefix]}.{path}" if maker in makers else path
     try:
         module = importlib.import_module(path)
     except Exception as error:
         if isinstance(error, ModuleNotFoundError) and error.name == maker:
-            raise ConfigError(f"{prefix} has no module {maker}; {suggestion(maker, makers)}") from None
-        raise ConfigError(f"{path} cannot be imported: {error}; check the name, and install the packages that it needs") from None
-    classes = {key: value for key, value in vars(module).items() if inspect.isclass(value) and issubclass(value, library.BASE)}
+            raise ConfigError(
+                f"{prefix} has no module {maker}; {suggestion(maker, makers)}"
+            ) from None
+        raise ConfigError(
+            f"{path} cannot be imported: {error}; check the name, and install the packages that it "
+            "needs"
+        ) from None
+    classes = {
+        key: value
+        for key, value in vars(module).items()
+        if inspect.isclass(value) and issubclass(value, library.BASE)
+    }
     if name in classes:
         return library, path, classes[name]
     if hasattr(module, name) or not classes:
         raise ConfigError(
-            f"{path} has no {library.BASE.__name__} named {name}, so it cannot use a link; write a driver with `labkeeper driver new`"
+            f"{path} has no {library.BASE.__name__} named {name}, so it cannot use a link; write a "
+            "driver with `labkeeper driver new`"
         )
     raise ConfigError(f"{path} has no class {name}; {suggestion(name, classes)}")
 
 
-def _construct(library: Library, cls: type, arguments: dict[str, Value], link: str, is_gate: bool) -> tuple[Any, StandIn]:
-    """Creates an instance. Without a link, it tries the responses that a constructor is likely to accept."""
+def _construct(
+    library: Library, cls: type, arguments: dict[str, Value], link: str, is_gate: bool
+) -> tuple[Any, StandIn]:
+    """Creates an instance. Without a link, it tries the responses that a constructor is likely to
+    accept.
+    """
     try:
         inspect.signature(cls.__init__).bind(None, *library.POSITIONAL, **arguments)  # type: ignore[misc]
     except TypeError as error:
-        raise ConfigError(f"{cls.__name__}: {error}; pass each further argument of its constructor as --arg NAME=VALUE") from None
+        raise ConfigError(
+            f"{cls.__name__}: {error}; pass each further argument of its constructor as --arg "
+            "NAME=VALUE"
+        ) from None
     errors: list[BaseException] = []
     deadline = time.monotonic() + OPEN_S
     for stand_in in [StandIn.connected(link, is_gate=is_gate)] if link else StandIn.guesses(cls):
@@ -131,75 +175,133 @@ def _construct(library: Library, cls: type, arguments: dict[str, Value], link: s
             return library.construct(cls, stand_in, arguments), stand_in
         except (Exception, TooSlow) as error:
             errors.append(error)
-            if isinstance(error, TooSlow) or not stand_in.has_responded or time.monotonic() > deadline:
+            if (
+                isinstance(error, TooSlow)
+                or not stand_in.has_responded
+                or time.monotonic() > deadline
+            ):
                 break
         finally:
             stand_in.disconnect()
-    reason = f"{cls.__name__} cannot be created: {type(errors[0]).__name__}: {' '.join(str(errors[0]).split())[:300]}"
+    reason = (
+        f"{cls.__name__} cannot be created: {type(errors[0]).__name__}: "
+        f"{' '.join(str(errors[0]).split())[:300]}"
+    )
     if link:
         raise ConfigError(f"{reason}; check that the instrument is at {link}")
     if stand_in.has_responded:
         raise ConfigError(
-            f"{reason}; it needs the real instrument's responses, so pass --link tcp://HOST:PORT, a VISA address or a serial port"
+            f"{reason}; it needs the real instrument's responses, so pass --link tcp://HOST:PORT, "
+            "a VISA address or a serial port"
         )
-    raise ConfigError(f"{reason}; it does not work over a link, so write a driver with `labkeeper driver new`")
+    raise ConfigError(
+        f"{reason}; it does not work over a link, so write a driver with `labkeeper driver new`"
+    )
 
 
 def _select(
     library: Library, instrument: Any, stand_in: StandIn, writable: list[str], read_only: list[str]
 ) -> tuple[list[Quantity], list[str]]:
     """Returns the quantities that become tags, and notes about the others."""
-    found = {path.replace(".", "_").replace("[", "_").replace("]", ""): (path, member) for path, member in library.members(instrument)}
+    found = {
+        path.replace(".", "_").replace("[", "_").replace("]", ""): (path, member)
+        for path, member in library.members(instrument)
+    }
     named = list(dict.fromkeys([*writable, *read_only]))
     quantities, notes = [], []
-    for name in named or [name for name, (path, _) in found.items() if path.rpartition(".")[2] not in library.GENERIC]:
+    for name in named or [
+        name for name, (path, _) in found.items() if path.rpartition(".")[2] not in library.GENERIC
+    ]:
         if name not in found:
-            raise ConfigError(f"{type(instrument).__name__} has no {name}; {suggestion(name, found)}")
+            raise ConfigError(
+                f"{type(instrument).__name__} has no {name}; {suggestion(name, found)}"
+            )
         stand_in.take_messages()
         try:
             quantity = library.describe(name, *found[name], stand_in)
         except Unsupported as reason:
             if named:
-                raise ConfigError(f"{name} cannot be a tag: {reason}; leave it out, and add a method for it to the driver") from None
+                raise ConfigError(
+                    f"{name} cannot be a tag: {reason}; leave it out, and add a method for it to "
+                    "the driver"
+                ) from None
             notes.append(f"left out {name}: {reason}")
             continue
         quantity.is_writable = quantity.has_setter and name in writable and name not in read_only
         quantities.append(quantity)
         unanswered = stand_in.commands()
-        quantity.effect = first_effect(stand_in.take_messages(), unanswered, is_setting=quantity.has_setter)
+        quantity.effect = first_effect(
+            stand_in.take_messages(), unanswered, is_setting=quantity.has_setter
+        )
         if quantity.is_writable and quantity.waits:
             notes.append(_waiting_note(quantity))
         if quantity.effect:
-            sent = "MEASure" if quantity.effect.lstrip(":").upper().startswith("MEAS") else repr(quantity.effect)
-            result = f"it is write-only, and {name}_measured is" if quantity.is_writable else "it is"
-            notes.append(f"polling {name} sends {sent}, which can change the instrument, so {result} read only on request (poll=None)")
+            sent = (
+                "MEASure"
+                if quantity.effect.lstrip(":").upper().startswith("MEAS")
+                else repr(quantity.effect)
+            )
+            result = (
+                f"it is write-only, and {name}_measured is" if quantity.is_writable else "it is"
+            )
+            notes.append(
+                f"polling {name} sends {sent}, which can change the instrument, so {result} read "
+                "only on request (poll=None)"
+            )
             if quantity.is_writable:
-                quantities.append(dataclasses.replace(quantity, name=f"{name}_measured", is_writable=False))
+                quantities.append(
+                    dataclasses.replace(quantity, name=f"{name}_measured", is_writable=False)
+                )
     if not quantities:
-        raise ConfigError(f"{type(instrument).__name__} has no readable number, flag or text; write a driver with `labkeeper driver new`")
+        raise ConfigError(
+            f"{type(instrument).__name__} has no readable number, flag or text; write a driver "
+            "with `labkeeper driver new`"
+        )
     if not named:
-        notes.append("a query that the instrument does not know delays the other tags; delete the unneeded tags")
+        notes.append(
+            "a query that the instrument does not know delays the other tags; delete the unneeded "
+            "tags"
+        )
     return quantities, notes
 
 
 def _waiting_note(quantity: Quantity) -> str:
     if not quantity.is_long:
-        return f"warning: the setter of {quantity.name} waits, and the tag has no readback; increase the device's timeout to cover it"
-    start = f"the setter of {quantity.name} waits for the instrument, so it may take {_source.SETTER_TIMEOUT}"
+        return (
+            f"warning: the setter of {quantity.name} waits, and the tag has no readback; increase "
+            "the device's timeout to cover it"
+        )
+    start = (
+        f"the setter of {quantity.name} waits for the instrument, so it may take "
+        f"{_source.SETTER_TIMEOUT}"
+    )
     if quantity.stop:
-        return f"{start}; check that {quantity.stop}() halts the instrument, because a stop calls it"
+        return (
+            f"{start}; check that {quantity.stop}() halts the instrument, because a stop calls it"
+        )
     if quantity.is_stepped:
         return f"{start}; a stop ends its steps"
-    return f"warning: {start}, but the class has no method that halts the instrument; a stop fails until you complete stop_{quantity.name}"
+    return (
+        f"warning: {start}, but the class has no method that halts the instrument; a stop fails "
+        f"until you complete stop_{quantity.name}"
+    )
 
 
 def _requirement(package: str) -> str | None:
-    """Returns a requirement for the installed version of a package, because the generated code describes that version."""
-    for name in [package] if package in PACKAGES else importlib.metadata.packages_distributions().get(package, ()):
+    """Returns a requirement for the installed version of a package, because the generated code
+    describes that version.
+    """
+    for name in (
+        [package]
+        if package in PACKAGES
+        else importlib.metadata.packages_distributions().get(package, ())
+    ):
         distribution = importlib.metadata.distribution(name)
         origin = json.loads(distribution.read_text("direct_url.json") or "{}")
         if origin.get("vcs_info", {}).get("vcs") == "git":
-            subdirectory = f"#subdirectory={origin['subdirectory']}" if "subdirectory" in origin else ""
+            subdirectory = (
+                f"#subdirectory={origin['subdirectory']}" if "subdirectory" in origin else ""
+            )
             return f"{name} @ git+{origin['url']}@{origin['vcs_info']['commit_id']}{subdirectory}"
         return f"{name}=={distribution.version}"
     return None

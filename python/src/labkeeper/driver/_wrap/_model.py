@@ -24,7 +24,9 @@ class Unsupported(Exception):
 
 @dataclass
 class Quantity:
-    """A property of PyMeasure or a parameter of QCoDeS. `path` leads to it from the instrument, as in `ch_1.voltage`."""
+    """A property of PyMeasure or a parameter of QCoDeS. `path` leads to it from the instrument, as
+    in `ch_1.voltage`.
+    """
 
     name: str
     path: str
@@ -42,7 +44,9 @@ class Quantity:
     waits: bool = False
     """Whether the setter may take longer than a device's timeout."""
     is_stepped: bool = False
-    """Whether the library itself moves the value in small steps, so that the instrument rests when the setter ends."""
+    """Whether the library itself moves the value in small steps, so that the instrument rests when
+    the setter ends.
+    """
     stop: str | None = None
     """The path of the method that seems to halt a move."""
 
@@ -52,7 +56,9 @@ class Quantity:
         return self.is_writable and self.waits and not self.effect
 
     def find_wait(self, setter: Any, owner: Any, *others: Any) -> None:
-        """Examines the function that sets the quantity. It can call the methods of its `owner` and of `others`."""
+        """Examines the function that sets the quantity. It can call the methods of its `owner` and
+        of `others`.
+        """
         if waits(setter, [owner, *others]):
             self.waits, self.is_stepped = True, False
             if method := stop_method(owner):
@@ -65,8 +71,8 @@ class Quantity:
     def set_choices(self, values: Iterable[Any], *, is_mapped: bool) -> None:
         """Derives the type from the accepted values.
 
-        Texts become labels only if the class maps the instrument's responses to them. Otherwise the instrument may respond with another
-        spelling, such as IMM for IMMediate.
+        Texts become labels only if the class maps the instrument's responses to them. Otherwise the
+        instrument may respond with another spelling, such as IMM for IMMediate.
         """
         choices = tuple(values)
         if not choices:
@@ -74,7 +80,9 @@ class Quantity:
         if all(type(choice) is bool for choice in choices):
             self.kind = bool
         elif all(map(is_number, choices)):
-            self.kind = int if all(isinstance(choice, numbers.Integral) for choice in choices) else float
+            self.kind = (
+                int if all(isinstance(choice, numbers.Integral) for choice in choices) else float
+            )
             self.choices = tuple(sorted(map(_plain, choices)))
             self.set_limits(self.choices[0], self.choices[-1])
         elif all(isinstance(choice, str) for choice in choices):
@@ -100,7 +108,12 @@ def _is_label(text: str) -> bool:
     try:
         float(text)
     except ValueError:
-        return 0 < len(text.encode()) <= LABEL_BYTES_MAX and text.isprintable() and text == text.strip() and text not in ("true", "false")
+        return (
+            0 < len(text.encode()) <= LABEL_BYTES_MAX
+            and text.isprintable()
+            and text == text.strip()
+            and text not in ("true", "false")
+        )
     return False
 
 

@@ -17,7 +17,9 @@ from ._stand_in import StandIn
 from ._waiting import LONG_SLEEP_S
 
 # These imports are dynamic, so that type checks give the same result with and without QCoDeS.
-_instrument, _parameters, _validators = (importlib.import_module(f"qcodes.{name}") for name in ("instrument", "parameters", "validators"))
+_instrument, _parameters, _validators = (
+    importlib.import_module(f"qcodes.{name}") for name in ("instrument", "parameters", "validators")
+)
 
 NAME, BASE, POSITIONAL = "qcodes", _instrument.VisaInstrument, ("name", "address")
 GENERIC = {"IDN", "timeout"}
@@ -39,22 +41,42 @@ def close(instrument: Any) -> None:
 
 
 def opening(instrument: Any, arguments: dict[str, Value]) -> list[str]:
-    return [f"self.instrument = CLASS({literal('instrument')}, None, resource=self.link.visa(){keywords(arguments)})"]
+    return [
+        (
+            f"self.instrument = CLASS({literal('instrument')}, None, "
+            f"resource=self.link.visa(){keywords(arguments)})"
+        )
+    ]
 
 
-def members(instrument: Any, prefix: str = "", seen: set[int] | None = None) -> Iterator[tuple[str, Any]]:
-    """Yields the parameters of the instrument and its modules. A module that is also in a channel list appears once, under its name."""
+def members(
+    instrument: Any, prefix: str = "", seen: set[int] | None = None
+) -> Iterator[tuple[str, Any]]:
+    """Yields the parameters of the instrument and its modules. A module that is also in a channel
+    list appears once, under its name.
+    """
     seen = set() if seen is None else seen
     if id(instrument) in seen:
         return
     seen.add(id(instrument))
 
     def attributes(mapping: dict[str, Any]) -> list[tuple[str, Any]]:
-        named = [(name, value) for name, value in mapping.items() if name.isidentifier() and not keyword.iskeyword(name)]
-        return [(name, value) for name, value in named if not name.startswith("_") and getattr(instrument, name, None) is value]
+        named = [
+            (name, value)
+            for name, value in mapping.items()
+            if name.isidentifier() and not keyword.iskeyword(name)
+        ]
+        return [
+            (name, value)
+            for name, value in named
+            if not name.startswith("_") and getattr(instrument, name, None) is value
+        ]
 
     yield from ((prefix + name, parameter) for name, parameter in attributes(instrument.parameters))
-    for name, module in sorted(attributes(instrument.submodules), key=lambda item: isinstance(item[1], _instrument.ChannelTuple)):
+    for name, module in sorted(
+        attributes(instrument.submodules),
+        key=lambda item: isinstance(item[1], _instrument.ChannelTuple),
+    ):
         if isinstance(module, _instrument.ChannelTuple):
             for index, channel in enumerate(module):
                 yield from members(channel, f"{prefix}{name}[{index}].", seen)
@@ -64,19 +86,28 @@ def members(instrument: Any, prefix: str = "", seen: set[int] | None = None) -> 
 
 def describe(name: str, path: str, member: Any, stand_in: StandIn) -> Quantity:
     vals = member.vals
-    if not isinstance(member, _parameters.Parameter) or isinstance(vals, (_validators.Arrays, _validators.Lists, _validators.Sequence)):
+    if not isinstance(member, _parameters.Parameter) or isinstance(
+        vals, (_validators.Arrays, _validators.Lists, _validators.Sequence)
+    ):
         raise Unsupported("it has several values")
     if not member.gettable:
         raise Unsupported("it cannot be read")
     if getattr(member.get_raw, "__name__", "") == "_get_manual_parameter":
         raise Unsupported("the class stores it instead of reading it from the instrument")
     label = "" if member.label == member.name else member.label
-    quantity = Quantity(name, path, description=str(label), unit=str(member.unit or ""), has_setter=member.settable)
+    quantity = Quantity(
+        name, path, description=str(label), unit=str(member.unit or ""), has_setter=member.settable
+    )
     if member.settable:
         quantity.is_stepped = bool(member.step and member.inter_delay)
         quantity.waits = quantity.is_stepped or member.post_delay >= LONG_SLEEP_S
         # A function that was passed as `set_cmd` is inside a `Command`.
-        quantity.find_wait(getattr(member.set_raw, "_cmd", member.set_raw), member.instrument, member.root_instrument, member)
+        quantity.find_wait(
+            getattr(member.set_raw, "_cmd", member.set_raw),
+            member.instrument,
+            member.root_instrument,
+            member,
+        )
     if member.val_mapping:
         quantity.set_choices(member.inverse_val_mapping.values(), is_mapped=True)
         stand_in.record(member.get)

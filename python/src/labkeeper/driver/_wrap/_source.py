@@ -1,4 +1,6 @@
-"""Generates the source code of a driver from the description of an instrument class. It does no I/O."""
+"""Generates the source code of a driver from the description of an instrument class. It does no
+I/O.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +19,25 @@ NAME_CHARS_MAX = 56
 CHOICES_SHOWN_MAX = 20
 # The time limit of a setter that waits. It is the longest that a tag allows.
 SETTER_TIMEOUT = "1h"
-# A method with one of these names would hide a member of `Driver`, or a name that the class body uses.
-_RESERVED = {*dir(Driver), *keyword.kwlist, "instrument", "action", "tag", "bool", "int", "float", "str", "dict", "enumerate"}
+# A method with one of these names would hide a member of `Driver`, or a name that the class body
+# uses.
+_RESERVED = {
+    *dir(Driver),
+    *keyword.kwlist,
+    "instrument",
+    "action",
+    "tag",
+    "bool",
+    "int",
+    "float",
+    "str",
+    "dict",
+    "enumerate",
+}
 _NUMBER_FUNCTION = '''\
 def _number(value: float | str) -> float:
     """SCPI instruments report an overflow or a missing value with these numbers. NaN makes the tag bad:no_value."""
-    return float("nan") if abs(float(value)) in (9.9e37, 9.91e37) else float(value)'''
+    return float("nan") if abs(float(value)) in (9.9e37, 9.91e37) else float(value)'''  # noqa: E501
 
 
 def literal(value: object) -> str:
@@ -44,8 +59,17 @@ def _comment(text: str) -> list[str]:
 
 
 def _docstring(text: str) -> list[str]:
-    text = re.sub(r":\w+:`~?\.?([^`]*)`", r"\1", text).replace("\\", "").replace('"', "'").replace("`", "")
-    text = textwrap.shorten("".join(char if char.isprintable() else " " for char in text), WIDTH - 14, placeholder=" ...")
+    text = (
+        re.sub(r":\w+:`~?\.?([^`]*)`", r"\1", text)
+        .replace("\\", "")
+        .replace('"', "'")
+        .replace("`", "")
+    )
+    text = textwrap.shorten(
+        "".join(char if char.isprintable() else " " for char in text),
+        WIDTH - 14,
+        placeholder=" ...",
+    )
     return [f'"""{text}"""'] if text else []
 
 
@@ -54,13 +78,23 @@ def _indented(lines: list[str]) -> list[str]:
 
 
 def _tag_keys(quantity: Quantity, labels: str) -> list[str]:
-    keys = [f"unit={literal(quantity.unit)}"] if quantity.unit and quantity.kind in (int, float) else []
+    keys = (
+        [f"unit={literal(quantity.unit)}"]
+        if quantity.unit and quantity.kind in (int, float)
+        else []
+    )
     if quantity.has_labels:
         keys.append(f"labels=dict(enumerate({labels}))")
     if quantity.is_writable and quantity.limits:
         keys.append(f"limits={literal(quantity.limits)}")
-    if quantity.is_writable and quantity.kind is float and not quantity.choices and not quantity.effect:
-        # Most classes send six significant digits. A fraction of the range would verify a small value that the instrument has ignored.
+    if (
+        quantity.is_writable
+        and quantity.kind is float
+        and not quantity.choices
+        and not quantity.effect
+    ):
+        # Most classes send six significant digits. A fraction of the range would verify a small
+        # value that the instrument has ignored.
         keys.append("relative_tolerance=1e-05")
     if quantity.is_long:
         keys.append(f'stop="stop_{quantity.name}"')
@@ -75,25 +109,59 @@ def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> li
     assert quantity.kind
     kind = "int" if quantity.has_labels else quantity.kind.__name__
     keys, value = _tag_keys(quantity, labels), library.GET.format(path=quantity.path)
-    # A class can pass a response on as text. An integer may then look like +1.0E+01, and `bool` alone would turn "0" or "OFF" into true.
-    conversions = {"int": f"round(float({value}))", "bool": f"bool(float({value}))", "float": f"_number({value})"}
-    conversion = f"{labels}.index({value})" if quantity.has_labels else conversions.get(kind, f"{kind}({value})")
-    warning = _comment(f"Not polled, because {literal(quantity.effect)} can change the instrument.") if quantity.effect else []
+    # A class can pass a response on as text. An integer may then look like +1.0E+01, and `bool`
+    # alone would turn "0" or "OFF" into true.
+    conversions = {
+        "int": f"round(float({value}))",
+        "bool": f"bool(float({value}))",
+        "float": f"_number({value})",
+    }
+    conversion = (
+        f"{labels}.index({value})"
+        if quantity.has_labels
+        else conversions.get(kind, f"{kind}({value})")
+    )
+    warning = (
+        _comment(f"Not polled, because {literal(quantity.effect)} can change the instrument.")
+        if quantity.effect
+        else []
+    )
     getter = [*_docstring(quantity.description), *warning, f"return {conversion}"]
-    lines = ["", f"@tag({', '.join(keys)})" if keys else "@tag", f"def {name}(self) -> {kind}:", *_indented(getter)]
+    lines = [
+        "",
+        f"@tag({', '.join(keys)})" if keys else "@tag",
+        f"def {name}(self) -> {kind}:",
+        *_indented(getter),
+    ]
     if not quantity.is_writable:
         return lines
     setter = []
     if quantity.has_labels:
-        setter += [f"if not 0 <= value < len({labels}):", '    raise DeviceError(f"{value} has no label")']
+        setter += [
+            f"if not 0 <= value < len({labels}):",
+            '    raise DeviceError(f"{value} has no label")',
+        ]
     elif 0 < len(quantity.choices) <= CHOICES_SHOWN_MAX:
         setter += _comment(f"The class accepts {', '.join(map(literal, quantity.choices))}.")
     if kind == "str":
-        setter += ['if ";" in value or not value.isprintable():', '    raise DeviceError(f"{value!r} would start another command")']
-    setter.append(library.SET.format(path=quantity.path, value=f"{labels}[value]" if quantity.has_labels else "value"))
-    decorator = f'@{name}.write(timeout="{SETTER_TIMEOUT}")' if quantity.is_long else f"@{name}.write"
+        setter += [
+            'if ";" in value or not value.isprintable():',
+            '    raise DeviceError(f"{value!r} would start another command")',
+        ]
+    setter.append(
+        library.SET.format(
+            path=quantity.path, value=f"{labels}[value]" if quantity.has_labels else "value"
+        )
+    )
+    decorator = (
+        f'@{name}.write(timeout="{SETTER_TIMEOUT}")' if quantity.is_long else f"@{name}.write"
+    )
     lines += ["", decorator, f"def write_{name}(self, value: {kind}) -> None:", *_indented(setter)]
-    return [*lines, "", "@action", f"def stop_{name}(self) -> None:", *_indented(_stop(quantity))] if quantity.is_long else lines
+    return (
+        [*lines, "", "@action", f"def stop_{name}(self) -> None:", *_indented(_stop(quantity))]
+        if quantity.is_long
+        else lines
+    )
 
 
 def _stop(quantity: Quantity) -> list[str]:
@@ -106,17 +174,39 @@ def _stop(quantity: Quantity) -> list[str]:
     return [
         docstring,
         "# Replace this with the command that halts the instrument.",
-        'raise DeviceError("the setter has ended, but the driver has no command that halts the instrument")',
+        (
+            'raise DeviceError("the setter has ended, but the driver has no command that halts the '
+            'instrument")'
+        ),
     ]
 
 
-def driver(class_name: str, library: Library, wrapped: str, opening: list[str], startup: list[str], quantities: list[Quantity]) -> str:
-    """Returns the module. `wrapped` is the full name of the instrument class, and `startup` has the commands of its constructor."""
+def driver(
+    class_name: str,
+    library: Library,
+    wrapped: str,
+    opening: list[str],
+    startup: list[str],
+    quantities: list[Quantity],
+) -> str:
+    """Returns the module. `wrapped` is the full name of the instrument class, and `startup` has the
+    commands of its constructor.
+    """
     module, _, imported = wrapped.rpartition(".")
     alias = "Instrument" if imported == class_name else imported
-    warning = _comment(f"The constructor sends {', '.join(map(literal, startup))}. This runs at every takeover.") if startup else []
+    warning = (
+        _comment(
+            f"The constructor sends {', '.join(map(literal, startup))}. This runs at every "
+            "takeover."
+        )
+        if startup
+        else []
+    )
     body = [
-        "# The class raises these for a response that it cannot parse. The process then keeps running.",
+        (
+            "# The class raises these for a response that it cannot parse. The process then keeps "
+            "running."
+        ),
         "expected = (ValueError, LookupError, TypeError)",
         "",
         "def open(self) -> None:",
@@ -125,8 +215,15 @@ def driver(class_name: str, library: Library, wrapped: str, opening: list[str], 
     ]
     constants, taken = [], {name.lower() for name in _RESERVED}
     for quantity in quantities:
-        name = re.sub(r"[^A-Za-z0-9_]", "_", quantity.name)[-NAME_CHARS_MAX:].lstrip("_0123456789") or "value"
-        forms = ["{}", "write_{}", *(["stop_{}", "{}_done", "{}_progress"] if quantity.is_long else [])]
+        name = (
+            re.sub(r"[^A-Za-z0-9_]", "_", quantity.name)[-NAME_CHARS_MAX:].lstrip("_0123456789")
+            or "value"
+        )
+        forms = [
+            "{}",
+            "write_{}",
+            *(["stop_{}", "{}_done", "{}_progress"] if quantity.is_long else []),
+        ]
         while {form.format(name).lower() for form in forms} & taken:
             name += "_"
         taken |= {form.format(name).lower() for form in forms}
@@ -135,11 +232,17 @@ def driver(class_name: str, library: Library, wrapped: str, opening: list[str], 
         body += _methods(quantity, name, labels, library)
     raises = any("raise DeviceError" in line for line in body)
     lines = [
-        f'"""A driver for {wrapped}. `labkeeper driver wrap` wrote the first version; edit it as you like."""',
+        (
+            f'"""A driver for {wrapped}. `labkeeper driver wrap` wrote the first version; edit it '
+            'as you like."""'
+        ),
         "",
         f"from {module} import {imported}" + (f" as {alias}" if alias != imported else ""),
         "",
-        f"from labkeeper.driver import {'DeviceError, ' if raises else ''}Driver, {'action, ' if '@action' in body else ''}tag",
+        (
+            f"from labkeeper.driver import {'DeviceError, ' if raises else ''}Driver, "
+            f"{'action, ' if '@action' in body else ''}tag"
+        ),
         *(["", *constants] if constants else []),
         *(["", "", _NUMBER_FUNCTION] if any("return _number(" in line for line in body) else []),
         "",

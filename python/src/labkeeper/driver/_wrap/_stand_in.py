@@ -1,4 +1,6 @@
-"""A link that replaces the instrument while its class is inspected. It responds to every query with a fixed text."""
+"""A link that replaces the instrument while its class is inspected. It responds to every query with
+a fixed text.
+"""
 
 from __future__ import annotations
 
@@ -18,14 +20,18 @@ from .._transports import TRANSPORTS, SocketTransport, Transport
 from ..bench import OPEN_S
 from ._model import Unsupported
 
-# Ends a loop that waits for a certain response. The constructors with the most channels exchange a few hundred messages.
+# Ends a loop that waits for a certain response. The constructors with the most channels exchange a
+# few hundred messages.
 MESSAGES_MAX = 5_000
-# Responses to the queries that contain these texts: the line frequency, the command set and the error queue.
+# Responses to the queries that contain these texts: the line frequency, the command set and the
+# error queue.
 _COMMON_RESPONSES = {"LFR": "50", "LINEFREQ": "50", "*LANG?": "SCPI", "ERR": '0,"No error"'}
 
 
 class TooSlow(BaseException):
-    """The class keeps communicating. This is not an `Exception`, so that the class's own error handling does not continue the loop."""
+    """The class keeps communicating. This is not an `Exception`, so that the class's own error
+    handling does not continue the loop.
+    """
 
 
 class StandIn(Link):
@@ -43,9 +49,16 @@ class StandIn(Link):
 
     @classmethod
     def guesses(cls, instrument: type) -> Iterator[StandIn]:
-        """Yields stand-ins for each ending of the class's name that may be the model in the response to `*IDN?`."""
+        """Yields stand-ins for each ending of the class's name that may be the model in the
+        response to `*IDN?`.
+        """
         name = instrument.__name__
-        starts = [match.start() for match in re.finditer(r"(?<=[a-z_])[A-Z0-9]|(?<=[A-Z])\d|(?<=[A-Z])[A-Z](?=[A-Z]*\d)", name)]
+        starts = [
+            match.start()
+            for match in re.finditer(
+                r"(?<=[a-z_])[A-Z0-9]|(?<=[A-Z])\d|(?<=[A-Z])[A-Z](?=[A-Z]*\d)", name
+            )
+        ]
         for response, start in itertools.product("01", [*starts, 0]):
             yield cls(name[start:], response)
 
@@ -53,7 +66,9 @@ class StandIn(Link):
     def connected(cls, link: str, *, is_gate: bool) -> StandIn:
         """Returns a stand-in that relays to the real instrument until `disconnect` is called."""
         address = parse(link)
-        if not (transport := SocketTransport if address.kind == "tcp" else TRANSPORTS.get(address.kind)):
+        if not (
+            transport := SocketTransport if address.kind == "tcp" else TRANSPORTS.get(address.kind)
+        ):
             raise ConfigError(f"{link!r} is not {LINK_HELP}")
         check_installed(link)
         stand_in = cls("", "0")
@@ -76,7 +91,11 @@ class StandIn(Link):
 
     def commands(self) -> list[str]:
         """Returns the messages so far that were not queries."""
-        return list(dict.fromkeys(text for index, text in enumerate(self._sent) if index not in self._queries))
+        return list(
+            dict.fromkeys(
+                text for index, text in enumerate(self._sent) if index not in self._queries
+            )
+        )
 
     def take_messages(self) -> list[str]:
         """Returns the messages since the last call."""
@@ -89,7 +108,9 @@ class StandIn(Link):
             self.kind_of(getter)
 
     def kind_of(self, getter: Callable[[], Any]) -> type | None:
-        """Calls a getter, and returns the tag type of its result. Returns None if the getter accepts none of the responses."""
+        """Calls a getter, and returns the tag type of its result. Returns None if the getter
+        accepts none of the responses.
+        """
         self._is_probing = True
         for self._response in ("1", "0", "1,1,1,1,1,1"):
             self.restart_clock()
@@ -101,7 +122,12 @@ class StandIn(Link):
                 raise Unsupported("the class does not implement it") from None
             except (Exception, TooSlow):
                 continue
-            for base, kind in ((bool, bool), (numbers.Integral, int), (numbers.Real, float), (str, str)):
+            for base, kind in (
+                (bool, bool),
+                (numbers.Integral, int),
+                (numbers.Real, float),
+                (str, str),
+            ):
                 if isinstance(value, base):
                     return kind
             if value is not None:
@@ -132,7 +158,14 @@ class StandIn(Link):
             raise TimeoutError("the stand-in responds once to each message")
         self._queries.add(len(self._sent) - 1)
         query = "".join(self._sent[-1:]).upper()
-        common = {"*IDN?": f"Maker,{self._model},0,1.0.0", ".MODEL": self._model, **_COMMON_RESPONSES}
-        response = next((text for part, text in common.items() if part in query and not self._is_probing), self._response)
+        common = {
+            "*IDN?": f"Maker,{self._model},0,1.0.0",
+            ".MODEL": self._model,
+            **_COMMON_RESPONSES,
+        }
+        response = next(
+            (text for part, text in common.items() if part in query and not self._is_probing),
+            self._response,
+        )
         end = self.resource.read_termination if self.resource else self.receive_end
         return (response + (end or "\n")).encode()

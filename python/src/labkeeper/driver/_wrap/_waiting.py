@@ -1,4 +1,6 @@
-"""Finds the setters that wait, by reading their source code. Calling them would need the responses of a real move."""
+"""Finds the setters that wait, by reading their source code. Calling them would need the responses
+of a real move.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,9 @@ _TRANSPORT = {"write", "write_raw", "ask", "ask_raw", "read", "values", "wait_fo
 
 
 def waits(function: Any, owners: list[Any]) -> bool:
-    """Returns whether the function sleeps for long or in a loop. It follows the calls of the owners' methods."""
+    """Returns whether the function sleeps for long or in a loop. It follows the calls of the
+    owners' methods.
+    """
     return _waits(function, owners, set(), is_in_loop=False)
 
 
@@ -35,7 +39,9 @@ def stop_method(owner: Any) -> str | None:
 
 
 def _method(owner: Any, name: str) -> Any:
-    """Returns the attribute if it is callable. It does not evaluate a property, which could query the instrument."""
+    """Returns the attribute if it is callable. It does not evaluate a property, which could query
+    the instrument.
+    """
     found = inspect.getattr_static(owner, name, None) or vars(owner).get("functions", {}).get(name)
     return found if callable(found) else None
 
@@ -57,7 +63,9 @@ def _waits(function: Any, owners: list[Any], seen: set[Any], *, is_in_loop: bool
             time = getattr(call.args[0], "value", None) if call.args else None
             if repeats or (isinstance(time, int | float) and time >= LONG_SLEEP_S):
                 return True
-        elif name not in _TRANSPORT and any(_waits(_method(owner, name), owners, seen, is_in_loop=repeats) for owner in owners):
+        elif name not in _TRANSPORT and any(
+            _waits(_method(owner, name), owners, seen, is_in_loop=repeats) for owner in owners
+        ):
             return True
     return False
 
