@@ -47,15 +47,19 @@ def test_every_rule_is_checked_for_every_driver() -> None:
         assert any(check.placements and not check.unless for check in checks), rule.__doc__
 
 
+def one_line(docstring: str) -> str:
+    return " ".join(docstring.split())
+
+
 def table() -> str:
     notes = {reason: f"({letter})" for reason, letter in zip(Lacks, "abcdefgh", strict=False)}
     rows = [["Check", *(driver.title for driver in DRIVERS)], ["---", *[":-:"] * len(DRIVERS)]]
     for number, (rule, checks) in enumerate(RULES.items(), 1):
-        rows.append([f"**{number}. {rule.__doc__}**", *[""] * len(DRIVERS)])
+        rows.append([f"**{number}. {one_line(rule.__doc__)}**", *[""] * len(DRIVERS)])
         for check in checks:
             rows.append(
                 [
-                    check.body.__doc__,
+                    one_line(check.body.__doc__),
                     *(
                         notes[check.unless] if check.unless in driver.lacks else "yes"
                         for driver in DRIVERS
